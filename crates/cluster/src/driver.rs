@@ -7,8 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{
     Change, Configuration, Generation, NodeId, Policy, Position, ReplicationMode, RoleKind,
-    SealStatus, SnapshotFetch, Status, TypedStateMachine,
+    SnapshotFetch, Status, TypedStateMachine,
 };
+use quorate_host::HistoryId;
+use quorate_host::engine::CopyStatus;
 
 use crate::catalog::{Catalog, CopyId};
 use crate::view::thresholds::{LINK_CUT, STALL};
@@ -52,7 +54,6 @@ impl CopyState {
 /// State of an open copy.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub struct LogState {
     /// Status of the protocol.
     pub status: Status,
@@ -82,33 +83,9 @@ pub struct LogState {
     pub version: u16,
     /// Mode that [`Task::SetMode`] has set since it was last opened or repaired.
     pub mode: Option<ReplicationMode>,
-    /// Time for which its event loop has been within the state machine. All else is that old.
+    /// Record from which the other fields are filled. New facts go only there.
     #[doc(hidden)]
-    pub applying_for: Duration,
-    /// Reason for which its last snapshot was not written.
-    #[doc(hidden)]
-    pub snapshot_failure: Option<&'static str>,
-    /// Reason for which its state takes no commands.
-    #[doc(hidden)]
-    pub state_failure: Option<&'static str>,
-    /// `true` if the last snapshot that it has fetched did not fit on the disk.
-    #[doc(hidden)]
-    pub lacks_room_to_fetch: bool,
-    /// Host for which it slows the writes down, if it leads.
-    #[doc(hidden)]
-    pub slows_writes_for: Option<NodeId>,
-    /// Future voter whose gap does not shrink, if it leads and slows no writes down for that.
-    #[doc(hidden)]
-    pub outpaced: Option<NodeId>,
-    /// `true` if its disk is full, so that it keeps no entries there for other copies.
-    #[doc(hidden)]
-    pub is_disk_full: bool,
-    /// Log index since which the states differ, while no majority agrees on one.
-    #[doc(hidden)]
-    pub undecided_since: Option<Position>,
-    /// Its way to the next generation of its log.
-    #[doc(hidden)]
-    pub sealing: SealStatus,
+    pub copy: CopyStatus,
 }
 
 impl LogState {
@@ -128,16 +105,35 @@ impl LogState {
             applied: status.committed,
             version: 1,
             mode: None,
-            applying_for: Duration::ZERO,
-            snapshot_failure: None,
-            state_failure: None,
-            lacks_room_to_fetch: false,
-            slows_writes_for: None,
-            outpaced: None,
-            is_disk_full: false,
-            undecided_since: None,
-            sealing: SealStatus::IMPOSSIBLE,
+            copy: CopyStatus::new(status),
         }
+    }
+
+    /// Returns the state of the copy with this record.
+    #[doc(hidden)]
+    pub fn of(copy: CopyStatus, configuration: Arc<Configuration>) -> Self {
+        let history = copy.history.as_ref().and_then(|history| history.id);
+        Self {
+            status: copy.log,
+            configuration,
+            history: history.map(HistoryId::get),
+            is_returning: copy.is_returning,
+            snapshot_bytes: copy.snapshot.map_or(0, |snapshot| snapshot.bytes),
+            fetch: copy.fetch,
+            is_full: copy.is_disk_full || copy.is_memory_full,
+            is_exhausted: copy.is_exhausted,
+            peers: Vec::new(),
+            hint: None,
+            applied: copy.applied,
+            version: copy.version,
+            mode: None,
+            copy,
+        }
+    }
+
+    /// Returns `true` if its state takes no commands, although it has not halted.
+    pub(crate) const fn refuses_commands(&self) -> bool {
+        self.copy.differs_since.is_some() || self.copy.is_unstorable
     }
 
     pub(crate) fn leads(&self) -> bool {
@@ -147,15 +143,15 @@ impl LogState {
 
     /// Returns the last committed entry that it has to apply. Those behind a seal are void.
     pub(crate) const fn committed(&self) -> Position {
-        match self.sealing.seal {
+        match self.copy.sealing.seal {
             Some(seal) => seal.at,
-            None if self.sealing.generation.is_retired => self.applied,
+            None if self.copy.sealing.generation.is_retired => self.applied,
             None => self.status.committed,
         }
     }
 
     pub(crate) fn hangs(&self) -> bool {
-        self.applying_for >= STALL
+        self.copy.applying_for >= STALL
     }
 
     /// Returns `true` while it checks a fetched snapshot, or builds its state from that.

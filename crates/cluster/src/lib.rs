@@ -55,6 +55,6 @@ pub use catalog::Succession;
 pub use settings::Timing;
 #[doc(hidden)]
 pub use view::{
-    Availability, CopyReadiness, FirstLog, FirstLogTracker, LocalLog, MemberReport, ProbedCopy,
-    Recovery, Service, ServiceTracker,
+    Availability, Cause, CopyReadiness, Excuse, Finding, FirstLog, FirstLogTracker, Hosts, Level,
+    LocalLog, MemberReport, Recovery, Service, ServiceTracker, Subject, Trouble,
 };

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::catalog::{CopyId, HostRecord, LogId};
 use crate::settings::Timing;
+use crate::view::Troubles;
 
 /// Message of a keeper. New variants go to the end, and bytes behind one are left to later versions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -135,6 +136,31 @@ pub(crate) struct CopyReport {
     /// `None` in a report without [`Details`].
     #[serde(skip)]
     pub(crate) progress: Option<Progress>,
+    /// Empty from 0.1.3, also if that has only passed the report on.
+    #[serde(skip)]
+    pub(crate) notes: Notes,
+}
+
+/// Facts on a copy for the health. Those of all copies travel behind [`Details::catalog_version`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Notes {
+    pub(crate) troubles: Troubles,
+    /// `true` once all copies have been seen with the fault that this one still has.
+    pub(crate) is_fault_shared: bool,
+    pub(crate) usage: Usage,
+}
+
+/// Size and load of a copy. All compare as equal, as a [`CommitIndex`] does.
+#[derive(Clone, Copy, Debug, Default, Eq, Serialize, Deserialize)]
+pub(crate) struct Usage {
+    pub(crate) bytes: u64,
+    pub(crate) commands_per_second: u64,
+}
+
+impl PartialEq for Usage {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 /// Judgement of a host on the progress of one of its copies.
@@ -336,6 +362,9 @@ impl Message {
                 bytes = append(&copy.progress, bytes);
             }
             bytes = append(&details.catalog_version, bytes);
+            for copy in report.copies.values() {
+                bytes = append(&copy.notes, bytes);
+            }
         }
         bytes.into()
     }
@@ -349,7 +378,10 @@ impl Message {
             for copy in report.copies.values_mut() {
                 (copy.progress, rest) = postcard::take_from_bytes(rest).ok()?;
             }
-            details.catalog_version = postcard::from_bytes(rest).unwrap_or(None);
+            (details.catalog_version, rest) = postcard::take_from_bytes(rest).unwrap_or_default();
+            for copy in report.copies.values_mut() {
+                (copy.notes, rest) = postcard::take_from_bytes(rest).unwrap_or_default();
+            }
             report.details = Some(details);
         }
         Some(message)
@@ -433,13 +465,38 @@ mod tests {
             .as_mut()
             .expect("it has them")
             .catalog_version = Some(3);
-        let bytes = [&bytes[..], b"\x01\x03"].concat();
+        let bytes = [&bytes[..], b"\x01\x03\0\0\0\0"].concat();
         let message = Message::Report(1, report.into());
         assert_eq!(message.encode(), bytes);
         assert_eq!(
             Message::decode(&[&bytes[..], b"later"].concat()),
             Some(message)
         );
+    }
+
+    #[test]
+    fn notes_have_these_bytes_and_may_hold_troubles_of_later_releases() {
+        use crate::Trouble;
+        let halted = Trouble::Halted {
+            index: Position(7),
+            why: "a".into(),
+        };
+        let notes = Notes {
+            troubles: Troubles(vec![halted, Trouble::MemoryFull, Trouble::NoRoomToFetch]),
+            is_fault_shared: true,
+            usage: Usage {
+                bytes: 5,
+                commands_per_second: 6,
+            },
+        };
+        assert_eq!(
+            append(&notes, Vec::new()),
+            b"\x03\x04\x01\x07\x01a\x01\x09\x01\x1b\x01\x05\x06"
+        );
+        let later: Notes =
+            postcard::from_bytes(b"\x02\x03\x7fab\x01\x09\0\x05\x06").expect("notes");
+        assert_eq!(later.troubles.0, [Trouble::Unknown, Trouble::MemoryFull]);
+        assert_eq!(later.usage.commands_per_second, 6);
     }
 
     /// Hosts of all later versions must read these.
@@ -453,6 +510,7 @@ mod tests {
             orphan: Some(Position(7)),
             stranded_at: None,
             progress: None,
+            notes: Notes::default(),
         };
         let report = Report {
             id: NodeId(1),

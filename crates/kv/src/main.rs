@@ -338,7 +338,7 @@ impl Signals {
 fn check_addresses(settings: &Settings, node: &Node<KvStore>) -> Result<(), End> {
     let founding = &settings.founding;
     let alone = founding.members() == [settings.node.id];
-    let configured = node.status().borrow().log.configured > Position::ZERO;
+    let configured = node.look(|copy| copy.log.configured) > Position::ZERO;
     if alone || configured || !settings.node.peers.is_empty() {
         return Ok(());
     }

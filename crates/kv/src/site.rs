@@ -120,7 +120,7 @@ impl ClusterSite for ServerSite {
     }
 
     fn health(&self) -> Asked<'_, (NodeId, Arc<Health>)> {
-        let own = self.first.status().borrow().id;
+        let own = self.first.look(|copy| copy.id);
         Box::pin(async move { Ok((own, self.server.health().ok_or(NOT_RUNNING)?)) })
     }
 }
@@ -142,11 +142,11 @@ async fn counted_logs(
     let Some(catalog) = known.max_by_key(|it| (it.last_change, it.last_shard)) else {
         return Some(Vec::new());
     };
-    let own = first.status().borrow().id;
+    let own = first.look(|copy| copy.id);
     let logs = catalog.logs_of(own).into_iter().filter_map(|id| {
         let (shard, node) = (&catalog.shards[&id], server.shard(id));
         // During a move, hosts vote before the catalog names them.
-        let votes = |node: &Node<KvStore>| node.status().borrow().configuration.votes(own);
+        let votes = |node: &Node<KvStore>| node.configuration().votes(own);
         let is_voter = shard.hosts.contains(&own) || node.as_ref().is_some_and(votes);
         let has_data = shard.leader.is_some() && !shard.slots.is_empty();
         (is_voter && has_data).then(|| (format!("shard {id}"), node))
@@ -173,7 +173,7 @@ async fn write_stores(
     first: &Node<KvStore>,
     server: &ServerMetrics,
 ) {
-    let (own, deadline) = (first.status().borrow().id, Instant::now() + ALIVE_MAX);
+    let (own, deadline) = (first.look(|copy| copy.id), Instant::now() + ALIVE_MAX);
     let mut asked = Vec::new();
     for (id, shard) in catalog.serving() {
         let node = match id {

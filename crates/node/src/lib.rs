@@ -132,12 +132,12 @@ pub use error::StopReason as Stopped;
 pub use error::{LogFailure, StartError, StopReason};
 pub use host::{Host, HostConfig, HostError, HostStatus, LogConfig};
 pub use log::backup::Backup;
-pub use log::comparison::StateComparison;
+pub use log::compat::{HealthStatus, Load, NodeStatus, StateComparison};
 pub use log::node::Node;
 pub use log::orders::{OrderError, Promoted, Transferred};
 pub use log::request::{Applied, Digest, PeerProgress};
 pub use log::session::{Session, SessionConfig};
-pub use log::status::{HealthStatus, Leadership, Load, NodeStatus};
+pub use log::status::Leadership;
 #[cfg(feature = "metrics")]
 pub use monitor::member::{serve_metrics, serve_metrics_of_logs, serve_metrics_with};
 pub use offline::{
@@ -149,6 +149,8 @@ pub use quorate_cluster::{
     ReadCopies, Standing as CopyStanding, UnmetGoal,
 };
 pub use quorate_core::{Halted, ReadOptions, ReadStamp};
+#[doc(hidden)]
+pub use quorate_host::engine::CopyStatus;
 pub use quorate_host::engine::{JournalStatus, RuntimeLimits};
 pub use quorate_host::{
     FoundingError, HistoryId, HistoryStatus, NoRepair, Repairs, Standing, StoredHistory,

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_cluster::{CopyReadiness, ProbedCopy, Recovery};
+use quorate_cluster::{CopyReadiness, Excuse, LogState, Recovery};
 use quorate_core::{Incarnation, Life, ReadLevel, StateMachine};
-use quorate_host::Standing;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
@@ -20,14 +19,12 @@ pub(crate) trait Probed: Send + Sync {
     fn present_start(&self) -> (Incarnation, Life);
     /// Begins a linearizable read. The task tells whether it has succeeded.
     fn begin_read(&self) -> JoinHandle<bool>;
-    /// Returns `None` if it has ended or halted.
-    fn probe(&self) -> Option<ProbedCopy>;
+    fn probe(&self) -> LogState;
 }
 
 impl<S: StateMachine> Probed for Node<S> {
     fn present_start(&self) -> (Incarnation, Life) {
-        let status = self.handle.status.borrow();
-        (status.incarnation, status.life)
+        self.look(|copy| (copy.incarnation, copy.life))
     }
 
     fn begin_read(&self) -> JoinHandle<bool> {
@@ -35,24 +32,9 @@ impl<S: StateMachine> Probed for Node<S> {
         tokio::spawn(async { read.await.is_ok() })
     }
 
-    fn probe(&self) -> Option<ProbedCopy> {
-        if self.handle.ended.borrow().is_some() || self.halted().is_some() {
-            return None;
-        }
-        let status = self.handle.status.borrow().clone();
-        let compared = self.state_comparison();
-        Some(ProbedCopy {
-            own: status.id,
-            status: status.log,
-            members: status.configuration,
-            applied: status.applied,
-            applying_for: self.handle.run().applying.lasted(),
-            is_intact: self.history().standing == Standing::Admitted
-                && !compared.returning
-                && compared.differs_since.is_none()
-                && self.file_check().damaged.is_empty(),
-            is_fetching: self.snapshot_fetch().is_some(),
-        })
+    fn probe(&self) -> LogState {
+        let (copy, configuration) = self.describe();
+        LogState::of(copy, configuration)
     }
 }
 
@@ -69,7 +51,12 @@ struct Progress {
 
 impl Readiness {
     /// Fails with the reason if a host is not ready. Each log has a name, and a member if it runs.
-    pub(crate) async fn check(&self, logs: &[(&str, Option<&dyn Probed>)]) -> Result<(), String> {
+    /// `excuse` takes its place in the list.
+    pub(crate) async fn check(
+        &self,
+        logs: &[(&str, Option<&dyn Probed>)],
+        excuse: impl Fn(usize) -> Excuse,
+    ) -> Result<(), String> {
         let deadline = Instant::now() + READ_WAIT;
         let mut known = self.0.lock().await;
         let mut former = std::mem::take(&mut *known);
@@ -83,8 +70,9 @@ impl Readiness {
         }
         // All are judged, so that their times run side by side.
         let mut copies = Vec::new();
-        for &(name, node) in logs {
-            let verdict = node.and_then(|node| known.get_mut(name)?.judge(node));
+        for (place, &(name, node)) in logs.iter().enumerate() {
+            let verdict =
+                node.and_then(|node| Some(known.get_mut(name)?.judge(node, excuse(place))));
             copies.push((name, verdict.unwrap_or(CopyReadiness::STOPPED)));
         }
         CopyReadiness::of_host(copies)
@@ -117,11 +105,11 @@ impl Progress {
         }
     }
 
-    fn judge(&mut self, node: &dyn Probed) -> Option<CopyReadiness> {
-        let mut copy = node.probe()?;
+    fn judge(&mut self, node: &dyn Probed, excuse: Excuse) -> CopyReadiness {
+        let mut copy = node.probe();
         // A repair may have begun since the read.
-        copy.is_intact &= node.present_start() == self.start;
+        copy.is_returning |= node.present_start() != self.start;
         let now = quorate_core::Instant::ZERO + self.began.elapsed();
-        Some(self.recovery.judge(now, &copy))
+        self.recovery.judge(now, &copy, excuse)
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{Catalog, Log};
+use crate::view::Cause;
 
 /// Number of logs that the note on single copies names.
 const NAMED_MAX: usize = 5;
@@ -41,12 +42,10 @@ impl Catalog {
     }
 
     /// Returns the note on the logs that keep one copy, although there are hosts for more.
-    pub(crate) fn note_on_single_copies(&self) -> Option<String> {
-        let advice = match self.default_copies() {
-            1 => return None,
-            2 => "add a third host, and set the number of copies to 3",
-            _ => "set the number of copies to 3",
-        };
+    pub(crate) fn note_on_single_copies(&self) -> Option<Cause> {
+        if self.default_copies() == 1 {
+            return None;
+        }
         let logs = self.all_logs().map(|(_, log)| log);
         let mut single = logs
             .filter(|log| log.copies == 1 && !log.has_default_copies && log.wanted_hosts.len() < 2);
@@ -58,8 +57,9 @@ impl Catalog {
             (_, 0) => format!("logs {} have", names.join(", ")),
             (_, others) => format!("logs {} and {others} more have", names.join(", ")),
         };
-        Some(format!(
-            "{subject} only one copy, which is lost with its host. Unless that is intended, {advice}"
-        ))
+        Some(Cause::SingleCopies {
+            logs: subject,
+            lacks_host: self.default_copies() == 2,
+        })
     }
 }

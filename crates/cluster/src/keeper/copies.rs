@@ -58,6 +58,7 @@ pub(super) struct Kept {
     pub(super) duty: Option<Duty>,
     pub(super) tracker: Tracker,
     pub(super) progress: Progress,
+    pub(super) noted: super::notes::Noted,
 }
 
 impl Kept {
@@ -211,7 +212,7 @@ impl Keeper {
             self.give_birth(id, log, state);
         } else if self.catalog.is_inherited {
             // Older programs lead in another way, so all changes wait until those are gone.
-        } else if state.sealing.generation.number != log.generation_number() {
+        } else if state.copy.sealing.generation.number != log.generation_number() {
             self.await_generation(id, log, state);
         } else if self.phase != Phase::Running {
             // It takes no lead, and leaves the duties to the next leader.

@@ -12,6 +12,7 @@ use crate::catalog::{Catalog, CopyId, HostState, Order};
 use crate::driver::{Action, Local, Opening, Task};
 use crate::report::{Call, Report, Verdict, hash_name};
 use crate::view::thresholds::SILENCE;
+use crate::view::{Cause, Level, Subject};
 
 /// Largest number of hosts that wait to be added. Further ones get no answer until some have gone.
 const OUTSIDERS_MAX: usize = 2 * Catalog::HOSTS_MAX;
@@ -34,11 +35,11 @@ pub(super) struct Joining {
     /// `true` once this host has had the files of any log.
     has_files: bool,
     /// Last reason for a wait that was logged.
-    logged: Option<String>,
+    logged: Option<Cause>,
     /// Reason for which a member has not added this host.
     refusal: Option<String>,
     /// Reason for which this host has no confirmed catalog.
-    pub(super) waits_for: Option<String>,
+    pub(super) waits_for: Option<Cause>,
     /// Hosts that are empty or removed, with the time and content of their last reports.
     pub(super) outsiders: BTreeMap<NodeId, (Instant, Arc<Report>)>,
 }
@@ -48,16 +49,19 @@ impl Keeper {
     pub(super) fn join(&mut self, local: &Local) {
         let (own, now) = (local.copies.get(&CopyId::CATALOG), self.now());
         (self.joining.outsiders).retain(|_, (at, _)| now.since(*at) < SILENCE);
-        let waits_for = self.explain_wait(own.and_then(|it| it.failure.as_deref()));
+        let waits_for = self.explain_wait();
         let is_refused = self.cluster.is_none()
             && self.joining.invitation.is_none()
             && self.joining.refusal.is_some();
         let usual = if is_refused { 2 * LISTENING } else { STARTING };
-        if let Some(why) = &waits_for
+        if let Some(cause) = &waits_for
             && waits_for != self.joining.logged
             && now.since(self.began) >= usual
         {
-            tracing::warn!("{why}");
+            let finding =
+                self.look()
+                    .finding(Subject::Host(self.id()), cause.clone(), Level::Degraded);
+            tracing::warn!("{finding}");
             self.joining.logged.clone_from(&waits_for);
         }
         self.joining.has_files |= local.copies.values().any(|copy| copy.is_stored);
@@ -137,29 +141,23 @@ impl Keeper {
         later.map(|(_, host)| host)
     }
 
-    fn explain_wait(&self, failure: Option<&str>) -> Option<String> {
-        let missing = self.missing_seeds();
-        Some(if let Some(why) = failure {
-            format!("the catalog does not run on this host: {why}")
-        } else if self.is_confirmed() {
+    fn explain_wait(&self) -> Option<Cause> {
+        let host = self.id();
+        Some(if self.is_confirmed() {
             return None;
-        } else if let Some(host) = self.later_catalog() {
-            format!(
-                "host {host} has a later catalog, and this host waits for a quorum of that. If its \
-                 directory is an older copy, start it on an empty one"
-            )
+        } else if let Some(later) = self.later_catalog() {
+            Cause::OlderCatalog { host, later }
         } else if self.cluster.is_some() || self.joining.invitation.is_some() {
-            "this host waits for a quorum of the catalog".to_owned()
-        } else if let Some(why) = &self.joining.refusal {
-            format!("this host waits to be added: {why}")
-        } else if let Some(seed) = missing.first() {
-            format!("this host is empty, and waits for seed {seed} to start with the same seeds")
-        } else if self.settings.only_joins {
-            "this host is empty, and waits for a call from its cluster. To found a new one, start \
-             the seeds without the setting join-only"
-                .to_owned()
+            Cause::Unconfirmed(host)
+        } else if let Some(why) = self.joining.refusal.clone() {
+            Cause::NotAdded { host, why }
+        } else if let Some(&seed) = self.missing_seeds().first() {
+            Cause::AwaitsSeed { host, seed }
         } else {
-            "this host is empty, and waits for a call from its cluster".to_owned()
+            Cause::AwaitsCall {
+                host,
+                only_joins: self.settings.only_joins,
+            }
         })
     }
 

@@ -84,7 +84,7 @@ impl Keeper {
                     let step = unranked.filter(|_| state.is_steady()).map(Step::Do);
                     self.take_step(id, log, step.unwrap_or_else(|| members.step(&log.hosts)));
                 }
-                Some((_, change)) if change.is_sealing() && state.sealing.seal.is_none() => {
+                Some((_, change)) if change.is_sealing() && state.copy.sealing.seal.is_none() => {
                     self.give(id, Task::Seal(log.generation_number()));
                 }
                 Some((_, change)) if !change.is_move() || changes.0.is_none() => {}
@@ -255,7 +255,7 @@ impl Keeper {
     fn explain_gap(&self, log: &Log, state: &LogState, host: NodeId) -> String {
         let shortage = if log.is_in_memory() {
             "memory is short for the entries of one fetch: raise the memory budget".to_owned()
-        } else if state.is_disk_full {
+        } else if state.copy.is_disk_full {
             let own = self.id();
             format!("the disk of host {own} is too full to keep entries for it: add space")
         } else {
@@ -277,9 +277,9 @@ impl Keeper {
         }
         let copy = report.copies.get(&id)?;
         // One round may meet a burst of writes. So the gap must not shrink in the next one either.
-        let attempts_max = if state.outpaced == Some(host) {
+        let attempts_max = if state.copy.outpaced == Some(host) {
             1
-        } else if state.slows_writes_for == Some(host) {
+        } else if state.copy.slows_writes_for == Some(host) {
             // Its earlier rounds say nothing about this one.
             u64::MAX
         } else {

@@ -8,6 +8,7 @@
 //! | `leader.rs`, `members.rs` | the steps by which a leader moves its log |
 //! | `follower.rs` | when a follower takes the lead |
 //! | `progress.rs` | whether an own copy is live, catching up or stalled |
+//! | `notes.rs` | which troubles it tells of, and which leave this host ready |
 //! | `sealing.rs` | how a copy gets into the next generation of its log |
 //! | `stopping.rs` | the steps of a planned stop |
 //! | `reports.rs` | what this host tells the others |
@@ -17,6 +18,7 @@ mod follower;
 mod joining;
 mod leader;
 mod members;
+mod notes;
 mod progress;
 mod refusals;
 mod reports;
@@ -34,6 +36,7 @@ use quorate_core::{Clock, Configuration, Instant, NodeId, Timestamp};
 
 use self::copies::Kept;
 use self::joining::Joining;
+pub(crate) use self::notes::Meter;
 pub(crate) use self::progress::Tracker;
 use self::refusals::Refusals;
 use self::reports::Sent;
@@ -188,6 +191,7 @@ impl Keeper {
         self.copy_count = self.copies.len();
         self.judge_copies(local);
         self.report(local);
+        self.follow_faults();
         self.expire_view();
         if let Some(own) = own {
             if !self.catalog.is_inherited {
@@ -381,14 +385,10 @@ impl Keeper {
 
     /// Returns the health of the cluster, as of the last turn.
     pub fn health(&self) -> Health {
-        let mut health = Health::of(&self.look());
-        if self.cluster.is_none() {
-            // An empty host knows nothing about the goals, nor whether any data is lost.
-            health.catalog.unmet =
-                vec![crate::Goal::Service.unmet("this host does not have it yet")];
-        }
-        health.problems.extend(self.joining.waits_for.clone());
-        health
+        let mut view = self.look();
+        view.is_empty_host = self.cluster.is_none();
+        view.waits_for = self.joining.waits_for.as_ref();
+        Health::of(&view)
     }
 
     const fn id(&self) -> NodeId {

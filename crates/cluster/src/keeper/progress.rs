@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use quorate_core::{Instant, NodeId, Position};
+use quorate_host::engine::Unsaved;
 
 use super::Keeper;
 use crate::catalog::CopyId;
@@ -123,13 +124,27 @@ impl Tracker {
         let starved_for = self.receiving.note(now, lack.is_some().then_some(received));
         if state.hangs() || unapplied_for >= STALL {
             Some(Stall::Hangs)
-        } else if let Some(why) = state.state_failure.or(state.snapshot_failure) {
+        } else if let Some(why) = failure_of(state) {
             Some(Stall::Failure(why.to_owned()))
-        } else if lack.is_some() && state.lacks_room_to_fetch {
+        } else if lack.is_some() && state.copy.lacks_room_to_fetch {
             Some(Stall::NoRoomToFetch)
         } else {
             lack.filter(|_| starved_for >= STALL)
         }
+    }
+}
+
+/// Returns the reason for which a state cannot be used or saved, in the words that older hosts show.
+fn failure_of(state: &LogState) -> Option<&'static str> {
+    let copy = &state.copy;
+    if copy.differs_since.is_some() {
+        Some("its state differs from that of the other copies")
+    } else if copy.is_unstorable || copy.unsaved == Some(Unsaved::Undecodable) {
+        Some("it cannot save its state, because the type does not decode what it has encoded")
+    } else {
+        copy.unsaved.map(
+            |_| "it cannot save its state, because the disk is full or too many files are open",
+        )
     }
 }
 
@@ -157,6 +172,10 @@ impl Keeper {
             kept.progress.lead.take_if(|_| !is_admitted);
             kept.progress.serves &= kept.serves || (*id == CopyId::CATALOG && kept.is_whole);
         }
+        for (id, kept) in &mut copies {
+            kept.noted
+                .follow(self.now(), local.copies.get(id), &kept.progress);
+        }
         self.copies = copies;
     }
 
@@ -179,13 +198,13 @@ impl Keeper {
             tracker.is_live = false;
         }
         tracker.follow(now, state, leader);
-        tracker.is_live &= !state.sealing.generation.is_retired;
+        tracker.is_live &= !state.copy.sealing.generation.is_retired;
         let sealed_for = tracker
             .sealed
-            .note(now, state.sealing.seal.map(|seal| seal.at));
+            .note(now, state.copy.sealing.seal.map(|seal| seal.at));
         let stall = tracker.stall(now, state, leader);
         let works =
-            copy.failure.is_none() && state.state_failure.is_none() && stall != Some(Stall::Hangs);
+            copy.failure.is_none() && !state.refuses_commands() && stall != Some(Stall::Hangs);
         Progress {
             pace: match stall {
                 Some(stall) => Pace::Stalled(stall),
@@ -213,8 +232,8 @@ impl Keeper {
             committed: tracker.commit_index(state).map(CommitIndex),
             is_blocked: waited >= STALL,
             version: state.version,
-            slows_writes_for: state.slows_writes_for,
-            undecided_since: state.undecided_since,
+            slows_writes_for: state.copy.slows_writes_for,
+            undecided_since: state.copy.undecided_since,
             mode: state.mode,
         })
     }

@@ -304,7 +304,13 @@ impl Keeper {
             !self.heard.is_empty(host, id) && !self.heard.copy(host, id).is_some_and(refuses)
         };
         let is_stranded = quorum.is_some_and(|it| !it.reached(helps));
+        let mut notes = kept.noted.notes.clone();
+        // The condition of a failed copy has the message already.
+        notes
+            .troubles
+            .shorten(copy.problem().map_or(REASON_MAX, |_| 0));
         CopyReport {
+            notes,
             stranded_at: state.filter(|_| is_stranded).map(|it| it.status.configured),
             condition,
             leads: kept.is_whole && state.is_some_and(crate::driver::LogState::leads),

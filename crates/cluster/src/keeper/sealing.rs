@@ -26,7 +26,7 @@ impl Keeper {
             let Some((state, log)) = copy.log.as_ref().zip(catalog.log_of(id)) else {
                 continue;
             };
-            let status = state.sealing;
+            let status = state.copy.sealing;
             if catalog.is_sealing(log) || status.generation.number != log.generation_number() {
                 continue;
             }
@@ -35,7 +35,7 @@ impl Keeper {
             room -= usize::from(is_next);
             let was_expected = status.proof != SealProof::Unwanted;
             // A copy that has failed goes on trying, so that the health keeps its reason.
-            let has_failed = is_ordered && was_expected && state.snapshot_failure.is_some();
+            let has_failed = is_ordered && was_expected && state.copy.unsaved.is_some();
             let is_expected = is_next || has_failed;
             self.is_busy |= is_next;
             if is_expected != was_expected {
@@ -72,7 +72,7 @@ impl Keeper {
     pub(super) fn await_generation(&mut self, id: CopyId, log: &Log, state: &LogState) {
         // It counts for a promotion, whose messages then bring it into the generation.
         self.note_leader(id, state);
-        let own = state.sealing.generation.number;
+        let own = state.copy.sealing.generation.number;
         if let Some(next) = log.generation.as_ref().filter(|next| next.number > own) {
             let task = Task::Succeed(Arc::clone(next));
             let last = self.copies[&id].last_task.as_ref();
@@ -90,7 +90,7 @@ impl Keeper {
         state: &LogState,
         waited: Duration,
     ) -> Option<Sealing> {
-        let status = state.sealing;
+        let status = state.copy.sealing;
         let round = state.status.epoch.round;
         let step = match status.seal {
             // A copy that has lost data has no vote, also not on this.

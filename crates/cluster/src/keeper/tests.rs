@@ -383,7 +383,7 @@ fn a_move_is_undone_if_the_new_host_is_full_or_too_slow_but_not_while_data_arriv
     assert!(is_undone(&mut moving(report(fetching(1, 5))), 2));
     let mut slowed = moving(report(fetching(1, 5)));
     let copy = slowed.local.copies.get_mut(&COPY).expect("it has one");
-    copy.log.as_mut().expect("it runs").slows_writes_for = Some(NodeId(2));
+    copy.log.as_mut().expect("it runs").copy.slows_writes_for = Some(NodeId(2));
     assert!(!is_undone(&mut slowed, 2));
     let health = slowed.keeper.health().to_string();
     assert!(
@@ -412,7 +412,7 @@ fn reason_for_gap(attempt: u64, durability: Durability, is_disk_full: bool) -> O
     let state = copy.log.as_mut()?;
     state.status.role = RoleKind::Leader;
     state.configuration = Configuration::founding(&[NodeId(1)], &[NodeId(2)]).into();
-    state.is_disk_full = is_disk_full;
+    state.copy.is_disk_full = is_disk_full;
     bench.local.copies.insert(COPY, copy);
     assert!(bench.run(2).contains(&Task::ExpectVoters(vec![NodeId(2)])));
     bench.local.copies.get_mut(&COPY)?.log.as_mut()?.outpaced = Some(NodeId(2));
@@ -600,7 +600,8 @@ fn a_copy_is_live_once_it_has_applied_a_recent_commit_index_of_its_leader() {
     );
     assert_eq!(after(79, 99, apply_one), Live);
     assert_eq!(
-        after(1, 99, |state| state.snapshot_failure = Some("no room")),
+        after(1, 99, |state| state.copy.unsaved =
+            Some(quorate_host::engine::Unsaved::NoRoom)),
         Stalled
     );
 }
@@ -611,7 +612,7 @@ fn a_backup_is_not_promoted_by_the_policy_of_an_earlier_generation() {
         let mut copy = running(HISTORY, &[1, 2], 0);
         let state = copy.log.as_mut().expect("it runs");
         state.status.leader = None;
-        state.sealing.generation.number = generation;
+        state.copy.sealing.generation.number = generation;
         let mut bench = Bench::new(Some(copy), |log| {
             log.policy = "primary-backup/push/quorum".parse().expect("a policy");
             log.hosts.push(NodeId(2));

@@ -6,7 +6,7 @@ use quorate_core::parts::SharedSort;
 use super::Plan;
 use crate::catalog::{HostState, Log};
 use crate::view::thresholds::SILENCE;
-use crate::view::{Failures, Loads, View};
+use crate::view::{Cause, Failures, Loads, View};
 
 impl View<'_> {
     /// Returns the best of the `candidates` for a copy beside those on the hosts that `stay`.
@@ -50,7 +50,7 @@ impl View<'_> {
         log: &Log,
         plan: &Plan<'_>,
         failures: &Failures,
-    ) -> Result<Vec<NodeId>, String> {
+    ) -> Result<Vec<NodeId>, Cause> {
         let mut named = log.wanted_hosts.clone();
         // The brake does not hold this back, because such a log has no data that would have to move.
         let stays = |host: &NodeId| {
@@ -62,7 +62,7 @@ impl View<'_> {
             named.clone_from(&log.hosts);
         }
         if let Some(host) = named.iter().find(|it| !self.can_take(**it, log)) {
-            return Err(format!("host {host} cannot take a copy now"));
+            return Err(Cause::CannotTake(*host));
         } else if !named.is_empty() {
             return Ok(named);
         }
@@ -72,15 +72,15 @@ impl View<'_> {
             is_starting && self.now().since(self.since) < SILENCE
         };
         if let Some(host) = self.catalog.active().find(is_coming) {
-            return Err(format!("host {host} is starting"));
+            return Err(Cause::FounderStarts(host));
         }
         let copies = usize::from(log.copies);
         let founders = self.complete(log, Vec::new(), plan, failures);
         if founders.len() <= copies / 2 {
-            let (kind, needed) = (&log.kind, copies / 2 + 1);
-            return Err(format!(
-                "it needs {needed} hosts that are heard, active, have room and know {kind:?}"
-            ));
+            return Err(Cause::FewFounders {
+                needed: copies / 2 + 1,
+                kind: log.kind.clone(),
+            });
         }
         Ok(founders)
     }

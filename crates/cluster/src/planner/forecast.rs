@@ -46,7 +46,7 @@ impl<'a> Forecast<'a> {
             if let Need::Move { hosts, unmet } = view.need(copy, log, &plan.loads, &Failures::new())
             {
                 plan.shift(view.size(copy, log), &log.hosts, &hosts);
-                moves.push((id, hosts, unmet.why));
+                moves.push((id, hosts, unmet.cause.what()));
             }
         }
         for (id, hosts, why) in moves {

@@ -279,7 +279,7 @@ impl Planner {
                     is_repairing |= unmet.goal != Goal::Hosts || attempts.count == 0;
                     if !attempts.waits(view.now()) || (is_repair && !attempts.is_repair) {
                         self.attempts.entry(id).or_default().is_repair = is_repair;
-                        plan.change(view, id, hosts, unmet.why, false);
+                        plan.change(view, id, hosts, unmet.cause.what(), false);
                     }
                 }
                 _ if log.is_restoring && restores::may_release(view, id, log) => {

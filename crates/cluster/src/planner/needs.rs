@@ -5,7 +5,7 @@ use std::fmt;
 use quorate_core::{NodeId, WriteAck};
 
 use crate::catalog::{CopyId, HostState, Log, sorted};
-use crate::view::{Failures, Loads, Standing, View};
+use crate::view::{Cause, Failures, Loads, Remedy, Standing, Unmet, View};
 
 /// Something that a cluster sees to for each log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,22 +60,12 @@ pub struct UnmetGoal {
     pub why: String,
 }
 
-impl Goal {
-    pub(crate) fn unmet(self, why: impl Into<String>) -> UnmetGoal {
-        let why = why.into();
-        UnmetGoal { goal: self, why }
-    }
-}
-
 /// Next step for the copies of a log.
 #[derive(Debug)]
 pub(crate) enum Need {
     Nothing,
-    Move {
-        hosts: Vec<NodeId>,
-        unmet: UnmetGoal,
-    },
-    Wait(UnmetGoal),
+    Move { hosts: Vec<NodeId>, unmet: Unmet },
+    Wait(Unmet),
 }
 
 impl Need {
@@ -159,7 +149,7 @@ impl Case<'_> {
         &self,
         stay: Vec<NodeId>,
         candidates: impl Iterator<Item = NodeId>,
-        unmet: &UnmetGoal,
+        unmet: &Unmet,
     ) -> Option<Need> {
         let new = self
             .view
@@ -171,52 +161,46 @@ impl Case<'_> {
     }
 
     /// Returns the move to these hosts and one more, or the wait for such a host.
-    fn with_another(&self, stay: Vec<NodeId>, mut unmet: UnmetGoal) -> Need {
+    fn with_another(&self, stay: Vec<NodeId>, unmet: Unmet) -> Need {
         let need = self.with_one_of(stay, self.view.candidates(self.log), &unmet);
-        need.unwrap_or_else(|| {
-            unmet.why += ", and no other host can take a copy: add one";
-            Need::Wait(unmet)
-        })
+        need.unwrap_or_else(|| Need::Wait(unmet.with(Remedy::NoHost)))
     }
 
     /// Turns a move into a wait while the members of the log cannot change.
     pub(super) fn unless_hindered(&self, need: Need) -> Need {
         match (need, self.obstacle()) {
-            (Need::Move { mut unmet, .. }, Some(obstacle)) => {
-                unmet.why = format!("{}, but {obstacle}", unmet.why);
-                Need::Wait(unmet)
-            }
+            (Need::Move { unmet, .. }, Some(obstacle)) => Need::Wait(unmet.with(obstacle)),
             (need, _) => need,
         }
     }
 
     /// Returns the reason for which the members of the log cannot change.
-    fn obstacle(&self) -> Option<&'static str> {
+    fn obstacle(&self) -> Option<Remedy> {
         let counts = |host: &&NodeId| self.view.heard.counts(**host, self.copy);
         let voting = self.log.hosts.iter().filter(counts).count();
         let all = self.log.hosts.len();
         // After a change that was undone, former new hosts may still be the voters.
         let has_majority = 2 * voting > all || !self.log.leaving.is_empty();
         if !has_majority || self.view.leader(self.copy, self.log).is_none() {
-            Some("the log has no quorum")
+            Some(Remedy::NoQuorum)
         } else if voting < all && self.log.policy.write_ack == WriteAck::All {
-            Some("at the level `all`, a move needs all hosts: start one under the missing id")
+            Some(Remedy::NeedsAllHosts)
         } else {
             None
         }
     }
 
     /// Returns the reason for which a host has to lose its copy.
-    pub(super) fn must_leave(&self, host: NodeId) -> Option<UnmetGoal> {
+    pub(super) fn must_leave(&self, host: NodeId) -> Option<Unmet> {
         let view = self.view;
         let state = view.catalog.hosts.get(&host).map(|it| it.state);
         if state.is_some_and(|it| it != HostState::Active) {
-            return Some(Goal::Drain.unmet(format!("host {host} is drained")));
+            return Some(Goal::Drain.unmet(Cause::Drained(host)));
         } else if !view.catalog.is_managed || view.is_braked() {
             return None;
         }
         if view.is_dead(host) {
-            return Some(Goal::Copies.unmet(format!("host {host} is dead")));
+            return Some(Goal::Copies.unmet(Cause::Dead(host)));
         }
         let is_due = view.is_overdue(host, self.copy) && self.would_replacing_help(host);
         is_due.then(|| Goal::Copies.unmet(view.explain(host, self.copy, self.log)))
@@ -255,12 +239,10 @@ impl Case<'_> {
         };
         match wanted.iter().find(|host| !is_fit(host)) {
             _ if wanted.is_empty() => Need::Nothing,
-            Some(host) => Need::Wait(Goal::Hosts.unmet(format!(
-                "host {host} cannot take a copy now: start or remove it, or name other hosts"
-            ))),
+            Some(host) => Need::Wait(Goal::Hosts.unmet(Cause::CannotTake(*host))),
             None => Need::Move {
                 hosts: sorted(wanted.iter().copied()),
-                unmet: Goal::Hosts.unmet("an operator has named other hosts"),
+                unmet: Goal::Hosts.unmet(Cause::OtherHostsNamed),
             },
         }
     }
@@ -283,12 +265,18 @@ impl Case<'_> {
         let Some(host) = least_useful.filter(|_| hosts.len() > wanted) else {
             return Need::Nothing;
         };
-        let mut unmet = Goal::Copies.unmet(format!("it has {} copies, not {wanted}", hosts.len()));
+        let unmet = Goal::Copies.unmet(Cause::ManyCopies {
+            present: hosts.len(),
+            wanted,
+        });
         if self.is_live(host)
             && let Need::Wait(cause) = self.wait_for_copies()
         {
-            unmet.why = format!("{}, but {}", unmet.why, cause.why);
-            return Need::Wait(unmet);
+            return Need::Wait(if cause.remedy.is_some() {
+                cause
+            } else {
+                unmet.with(Remedy::AwaitsCopies)
+            });
         }
         let hosts = self.without(host);
         Need::Move { hosts, unmet }
@@ -311,8 +299,10 @@ impl Case<'_> {
         if hosts.len() >= wanted.into() {
             return Need::Nothing;
         }
-        let why = format!("it has {} of {wanted} copies", hosts.len());
-        let mut unmet = Goal::Copies.unmet(why);
+        let unmet = Goal::Copies.unmet(Cause::FewCopies {
+            present: hosts.len(),
+            wanted: wanted.into(),
+        });
         let first = self.with_another(hosts.clone(), unmet.clone());
         // Two voters stop if either does, so one voter gets two more at once.
         let (Need::Move { hosts: two, .. }, 1, 3..) = (&first, hosts.len(), wanted) else {
@@ -326,10 +316,7 @@ impl Case<'_> {
             Some(three) => three,
             // It serves nothing until it has a majority of its copies, like a new log.
             None if self.log.is_restoring => first,
-            None => {
-                unmet.why += ", and grows once two more hosts can take a copy: add or start one";
-                Need::Wait(unmet)
-            }
+            None => Need::Wait(unmet.with(Remedy::NoTwoHosts)),
         }
     }
 
@@ -347,32 +334,29 @@ impl Case<'_> {
         else {
             return Need::Nothing;
         };
-        let why = view.explain(host, self.copy, self.log);
-        let replace_after = view.settings.replace_after;
-        let hindrance = self.hindrance(host);
-        Need::Wait(Goal::Copies.unmet(match (standing, hindrance) {
-            (Standing::Silent, Some(advice)) => format!("{why}: {advice}"),
-            (Standing::Silent, None) => format!("{why}: it is replaced after {replace_after:?}"),
-            (Standing::Stalled, None) => {
-                format!("{why}. The copy is replaced after {replace_after:?}")
+        let unmet = Goal::Copies.unmet(view.explain(host, self.copy, self.log));
+        Need::Wait(unmet.with(match (standing, self.replacement(host)) {
+            (Standing::Silent, remedy) => remedy,
+            (Standing::Stalled, Some(Remedy::ReplacesHost(time))) => {
+                Some(Remedy::ReplacesCopy(time))
             }
-            _ => why,
+            _ => None,
         }))
     }
 
-    /// Returns the advice for a silent host if the cluster will not replace its copy by itself.
-    fn hindrance(&self, host: NodeId) -> Option<&'static str> {
+    /// Says when the cluster replaces a silent host, or why not. `None` if only that host can help.
+    fn replacement(&self, host: NodeId) -> Option<Remedy> {
         let view = self.view;
         if self.obstacle().is_some() || !self.would_replacing_help(host) {
-            Some("start it")
-        } else if view.candidates(self.log).next().is_none() {
-            Some("start it, or add a host that can replace it")
-        } else if !view.catalog.is_managed {
-            Some("start it, or drain it")
-        } else if view.is_braked() {
-            Some("so many are that none is replaced: start them, or drain those that are dead")
-        } else {
             None
+        } else if view.candidates(self.log).next().is_none() {
+            Some(Remedy::NoReplacement(host))
+        } else if !view.catalog.is_managed {
+            Some(Remedy::Unmanaged(host))
+        } else if view.is_braked() {
+            Some(Remedy::Braked(host))
+        } else {
+            Some(Remedy::ReplacesHost(view.settings.replace_after))
         }
     }
 
@@ -398,7 +382,7 @@ impl Case<'_> {
                 && (view.neighbours(*new, &stay) < crowd(&old) || (lacks_leader && is_leading(new)))
         };
         let zone = view.catalog.zone_of(old);
-        let unmet = Goal::Zones.unmet(format!("its copy in zone {zone:?} belongs into another"));
+        let unmet = Goal::Zones.unmet(Cause::CrowdedZone(zone.to_owned()));
         let better = view.candidates(log).filter(is_better);
         self.with_one_of(stay.clone(), better, &unmet)
             .unwrap_or(Need::Nothing)

@@ -6,7 +6,7 @@ use quorate_core::parts::SharedSort;
 use super::needs::Case;
 use super::{Goal, Need, Plan};
 use crate::catalog::{CopyId, Log, Order};
-use crate::view::{Failures, Loads, Standing, View};
+use crate::view::{Cause, Failures, Loads, Remedy, Standing, View};
 
 /// Orders the next step for the read copies of each log, as far as the moves leave room for that.
 pub(super) fn place(view: &View<'_>, plan: &mut Plan<'_>) {
@@ -55,7 +55,7 @@ impl View<'_> {
         };
         if log.hosts.len() == 1 && wanted.zones().next().is_some() {
             // A sole voter asks nobody. On an older disk, it would commit other entries than they have applied.
-            let why = "a log with one voter has no read copies: add a host, or raise its copies";
+            let why = Cause::ReadersOfSoleVoter;
             return case
                 .unless_hindered(case.drop_readers(&[], false))
                 .or(|| Need::Wait(Goal::ReadCopies.unmet(why)));
@@ -90,15 +90,9 @@ impl Case<'_> {
             |host: &NodeId| leader.is_none_or(|leader| view.heard.are_linked(leader, *host));
         let mut need = Need::Nothing;
         for zone in missing {
-            let place = zone
-                .map(|zone| format!(" in zone {zone:?}"))
-                .unwrap_or_default();
-            let mut present = log.readers.iter().filter(|host| view.is_in(**host, *zone));
-            let mut unmet =
-                Goal::ReadCopies.unmet(match present.find_map(|host| self.must_leave(*host)) {
-                    Some(cause) => format!("{}. So it lacks a read copy{place}", cause.why),
-                    None => format!("it lacks a read copy{place}"),
-                });
+            let unmet = Goal::ReadCopies.unmet(Cause::LacksReader {
+                zone: zone.map(str::to_owned),
+            });
             let free = view
                 .candidates(log)
                 .filter(|host| view.is_in(*host, *zone) && !view.catalog.is_on(log, *host));
@@ -115,8 +109,7 @@ impl Case<'_> {
                 .iter()
                 .filter(|host| zone.is_some() && view.is_in(**host, *zone));
             if voters.count() < missing.iter().filter(|other| *other == zone).count() {
-                unmet.why += ", and no other host can take it: add one, or ask for fewer";
-                need = Need::Wait(unmet);
+                need = Need::Wait(unmet.with(Remedy::NoHostForReader));
             }
         }
         need
@@ -138,7 +131,7 @@ impl Case<'_> {
             kept.contains(host) || is_needed_meanwhile || may_return
         });
         if hosts != self.log.readers {
-            let unmet = Goal::ReadCopies.unmet("it has a read copy that is not needed");
+            let unmet = Goal::ReadCopies.unmet(Cause::SpareReader);
             return Need::Move { hosts, unmet };
         }
         late.map_or(Need::Nothing, |host| {

@@ -78,7 +78,7 @@ impl View<'_> {
             .iter()
             .find(|host| self.standing(**host, copy, log) != Standing::Live)
         {
-            return Err(self.explain(*host, copy, log));
+            return Err(self.explain(*host, copy, log).what());
         }
         for &host in &log.hosts {
             let why = match self.seal_step(host, copy, log) {

@@ -240,7 +240,10 @@ mod tests {
     fn an_outage_is_told_with_its_reason_once_it_outlasts_an_election() {
         let outage = |log: &mut LogHealth, _: &mut LocalLog| {
             log.serves = false;
-            log.unmet.push(Goal::Service.unmet("why"));
+            log.unmet.push(crate::UnmetGoal {
+                goal: Goal::Service,
+                why: "why".into(),
+            });
         };
         assert_eq!(seen_from(1, outage), [Here, Down("why".into())]);
         assert_eq!(seen_from(4, outage), [At(ALL[1]), Down("why".into())]);

@@ -1,27 +1,33 @@
-//! The view of a server whose cluster has no catalog, or has hosts that run no keeper.
+//! The reports of a server whose cluster has no catalog, or has hosts that run no keeper.
 //!
 //! Only the leader of a log hears all its members. So each member of the first log tells the others
 //! a short report, whenever that changes. It holds for as long as their connection does.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::parts::{CollectTree, SharedSort};
-use quorate_core::{Configuration, Instant, NodeId, Policy};
+use quorate_core::{Configuration, Instant, NodeId, Policy, Position};
 use serde::{Deserialize, Serialize};
 
-use super::service::needed;
 use super::thresholds::SILENCE;
-use crate::keeper::Tracker;
+use super::{Trouble, Troubles, View};
+use crate::heard::Heard;
+use crate::keeper::{Meter, Tracker};
+use crate::report::{
+    Condition, CopyReport, Details, Lead, Notes, Pace, Phase, Progress, Report, Stall, Usage,
+};
 use crate::{
-    Catalog, CopyHealth, Goal, Health, HostHealth, HostState, Log, LogHealth, LogId, LogState,
-    Standing,
+    Catalog, CopyId, Health, HostEntry, HostRecord, HostState, LogState, Settings, Standing,
 };
 
 /// Name of the first log in a health.
 pub(super) const NAME: &str = "the first log";
-/// Largest number of members in each list of a report, so that it fits into 255 bytes.
+/// Largest number of members in each list of a report, so that they fit into it.
 const LISTED_MAX: usize = 12;
+/// Largest size of a report.
+const BYTES_MAX: usize = 255;
 
 /// Report of a member of the first log. Bytes behind it are left to later versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +38,9 @@ pub struct MemberReport {
     misses: Vec<NodeId>,
     /// Members that lack entries which it has long committed as their leader.
     behind: Vec<NodeId>,
+    /// They travel behind the rest. Older members tell none.
+    #[serde(skip)]
+    troubles: Troubles,
 }
 
 /// Judgement of a member on its own copy. New variants go to the end.
@@ -51,12 +60,25 @@ impl MemberReport {
 
     /// Returns its bytes.
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, Vec::new()).unwrap_or_default()
+        let mut troubles = self.troubles.clone();
+        // These change with each chunk, or are long. The state says that the member is incomplete.
+        troubles
+            .0
+            .retain(|trouble| !matches!(trouble, Trouble::Fetching { .. } | Trouble::Waiting(_)));
+        troubles.shorten(BYTES_MAX / 2);
+        loop {
+            let bytes = postcard::to_extend(&(self, &troubles), Vec::new()).unwrap_or_default();
+            if bytes.len() <= BYTES_MAX || troubles.0.pop().is_none() {
+                return bytes;
+            }
+        }
     }
 
     /// Reads a report. A member whose report cannot be read does not count.
     pub fn decode(bytes: &[u8]) -> Self {
-        postcard::from_bytes(bytes).unwrap_or_default()
+        let (mut report, rest) = postcard::take_from_bytes::<Self>(bytes).unwrap_or_default();
+        report.troubles = postcard::from_bytes(rest).unwrap_or_default();
+        report
     }
 }
 
@@ -69,8 +91,6 @@ pub struct FirstLog {
     pub policy: Policy,
     /// State of its copy, with the peers if it leads.
     pub state: LogState,
-    /// `true` if the copy has halted, or its state differs from that of the others.
-    pub has_failed: bool,
     /// `true` once this host is asked to stop.
     pub is_stopping: bool,
     /// Members that are connected to this one, with their reports. Older programs tell none.
@@ -79,7 +99,10 @@ pub struct FirstLog {
 
 /// Progress of the copy on this host, and while that leads, of the other copies.
 #[derive(Debug, Default)]
-pub struct FirstLogTracker(BTreeMap<NodeId, Tracker>);
+pub struct FirstLogTracker {
+    copies: BTreeMap<NodeId, Tracker>,
+    meter: Meter,
+}
 
 impl FirstLogTracker {
     /// Returns the report of this host, and the health of the cluster.
@@ -93,13 +116,39 @@ impl FirstLogTracker {
     ) -> (MemberReport, Health) {
         let report = self.report(now, &first);
         first.linked.insert(first.own, Some(report.clone()));
-        let logs = inherited.into_iter().flat_map(Catalog::all_logs);
-        let health = Health {
-            catalog: first.health(),
-            logs: logs.map(|(id, log)| first.by_links(id, log)).collect(),
-            hosts: first.members().map(|id| first.host(id)).collect(),
-            ..Health::default()
-        };
+        let usage = self
+            .meter
+            .usage(now, &first.state, report.state == State::Live);
+        let catalog = first.catalog(inherited);
+        let mut heard = Heard::new(now);
+        for &host in first.linked.keys() {
+            heard.note(
+                now,
+                1,
+                first.as_of_keeper(host, &catalog, usage).into(),
+                true,
+            );
+        }
+        let mut settings = Settings::new(first.own, HostRecord::default(), BTreeMap::new());
+        settings.is_embedded = true;
+        let mut view = View::new(
+            &catalog,
+            first.state.configuration.voters(),
+            &heard,
+            &settings,
+            now,
+        );
+        view.has_keepers = false;
+        let log = &mut view.own_log;
+        NAME.clone_into(&mut log.name);
+        log.policy = first.policy;
+        log.copies = log.hosts.len() as u8;
+        log.readers = first
+            .members()
+            .filter(|id| !log.hosts.contains(id))
+            .collect();
+        let mut health = Health::of(&view);
+        health.catalog.is_changing = !first.state.is_steady();
         (report, health)
     }
 
@@ -107,11 +156,15 @@ impl FirstLogTracker {
         let state = &first.state;
         let peer = |id: NodeId| state.peers.iter().find(|peer| peer.id == id);
         let is_complete = state.history.is_some() && !state.is_returning && state.fetch.is_none();
-        self.0
+        self.copies
             .retain(|id, _| is_complete && (*id == first.own || peer(*id).is_some()));
-        let mut keeps_up =
-            |id, reached| self.0.entry(id).or_default().keeps_up(now, state, reached);
-        let own = if first.has_failed || state.is_exhausted || state.state_failure.is_some() {
+        let mut keeps_up = |id, reached| {
+            self.copies
+                .entry(id)
+                .or_default()
+                .keeps_up(now, state, reached)
+        };
+        let own = if state.copy.halted.is_some() || state.is_exhausted || state.refuses_commands() {
             State::Failed
         } else if !is_complete {
             State::Incomplete
@@ -131,6 +184,7 @@ impl FirstLogTracker {
         let behind = peers.filter(|peer| !keeps_up(peer.id, peer.matched));
         MemberReport {
             state: own,
+            troubles: Troubles(Trouble::all_of(state)),
             is_stopping: first.is_stopping,
             misses: misses.take(LISTED_MAX).collect(),
             behind: behind.map(|peer| peer.id).take(LISTED_MAX).collect(),
@@ -158,125 +212,109 @@ impl FirstLog {
         report.is_none_or(|report| !report.misses.contains(&other))
     }
 
-    fn host(&self, id: NodeId) -> HostHealth {
-        let hears: BTreeSet<_> = self
-            .members()
-            .filter(|other| self.hears(id, *other))
-            .collect_tree();
-        HostHealth {
-            id,
-            zone: String::new(),
+    /// Returns a catalog whose hosts are the members, with the logs of older hosts.
+    fn catalog(&self, inherited: Option<&Catalog>) -> Catalog {
+        let host = Arc::new(HostEntry {
+            record: HostRecord::default(),
             state: HostState::Active,
-            is_heard: self.linked.contains_key(&id),
-            copies: 1,
-            is_stopping: self.report(id).is_some_and(|report| report.is_stopping),
-            hears,
+        });
+        Catalog {
+            hosts: self
+                .members()
+                .map(|id| (id, Arc::clone(&host)))
+                .collect_tree(),
+            logs: inherited
+                .map(|catalog| catalog.logs.clone())
+                .unwrap_or_default(),
+            is_managed: false,
+            ..Catalog::default()
         }
     }
 
-    fn copy(&self, host: NodeId) -> CopyHealth {
+    /// Returns the report that a keeper on a connected member would send.
+    fn as_of_keeper(&self, host: NodeId, catalog: &Catalog, usage: Usage) -> Report {
+        let first = self.copy(host, usage);
+        // Nothing is known of its other copies but this connection.
+        let whole = CopyReport {
+            condition: Condition::Whole,
+            ..CopyReport::default()
+        };
+        let others = catalog
+            .all_logs()
+            .filter(|(_, log)| log.hosts.contains(&host));
+        let others = others.map(|(id, log)| (CopyId::new(id, log.birth), whole.clone()));
+        let is_stopping = self.report(host).is_some_and(|report| report.is_stopping);
+        Report {
+            id: host,
+            is_confirmed: true,
+            hears: self
+                .members()
+                .filter(|other| self.hears(host, *other))
+                .collect_tree(),
+            is_full: first.notes.troubles.0.iter().any(Trouble::lacks_room),
+            copies: others.chain([(CopyId::CATALOG, first)]).collect_tree(),
+            details: Some(Details {
+                phase: if is_stopping {
+                    Phase::Stopping
+                } else {
+                    Phase::Running
+                },
+                ..Details::default()
+            }),
+            ..Report::default()
+        }
+    }
+
+    fn copy(&self, host: NodeId, usage: Usage) -> CopyReport {
         let state = self.report(host).map_or(State::Live, |report| report.state);
+        let troubles = self
+            .report(host)
+            .map(|report| report.troubles.clone())
+            .unwrap_or_default();
         let lead = self.leader().and_then(|leader| self.report(leader));
-        let is_missed = lead.is_some_and(|lead| lead.misses.contains(&host));
+        let missed_by = self.leader().filter(|leader| !self.hears(*leader, host));
         let is_behind = lead.is_some_and(|lead| lead.behind.contains(&host));
-        let (standing, trouble) = match state {
-            _ if !self.linked.contains_key(&host) => return self.copy_by_link(host),
-            State::Failed => (Standing::Stalled, "cannot store or apply entries"),
-            _ if is_missed => (Standing::Stalled, "does not answer its leader"),
-            State::Incomplete => (Standing::CatchingUp, "is empty or under repair"),
-            State::Live if !is_behind => return self.copy_by_link(host),
-            State::Live | State::CatchingUp => (Standing::CatchingUp, "catches up"),
-        };
-        let serves = !is_missed && state != State::Incomplete;
-        CopyHealth {
-            host,
-            standing,
-            why: format!("the copy on host {host} {trouble}"),
-            serves,
-            // Readiness asks the log itself.
-            applies: true,
-        }
-    }
-
-    /// Judges a copy of which nothing is known but the connection to its host.
-    fn copy_by_link(&self, host: NodeId) -> CopyHealth {
-        let is_linked = self.linked.contains_key(&host);
-        let (standing, why) = if is_linked {
-            (Standing::Live, String::new())
-        } else {
-            (Standing::Silent, format!("host {host} is silent"))
-        };
-        CopyHealth {
-            host,
-            standing,
-            why,
-            serves: is_linked,
-            applies: is_linked,
-        }
-    }
-
-    fn health(&self) -> LogHealth {
+        let stores = missed_by.is_none() && state != State::Incomplete;
+        let leads = self.leader() == Some(host);
         let members = &self.state.configuration;
         let mut voters = vec![members.voters()];
         voters.extend(members.is_joint().then(|| members.outgoing().to_vec()));
-        let log = LogHealth {
-            id: LogId::CATALOG,
-            name: NAME.to_owned(),
-            leader: self.leader(),
-            hosts: members.voters(),
-            mebibytes: self.state.snapshot_bytes >> 20,
-            is_changing: !self.state.is_steady(),
-            policy: self.policy,
-            copies: self.members().map(|host| self.copy(host)).collect(),
+        let progress = Progress {
+            pace: match (state, missed_by) {
+                (State::Failed, _) => {
+                    Pace::Stalled(Stall::Failure("it cannot store or apply entries".into()))
+                }
+                (_, Some(leader)) => Pace::Stalled(Stall::CutOff(leader)),
+                (State::Live, _) if !is_behind => Pace::Live,
+                _ => Pace::CatchingUp,
+            },
+            stores,
+            serves: stores,
+            // Readiness asks the log itself.
+            applies: true,
+            lead: leads.then(Lead::default),
             voters,
-            ..LogHealth::default()
+            sealing: None,
         };
-        judge(log, self.leader().is_some())
+        // Founders are empty, too, and a member that starts has not told yet what it has.
+        let has_lost_data =
+            self.state.history.is_some() && troubles.0.contains(&Trouble::Returning);
+        CopyReport {
+            condition: match state {
+                State::Incomplete if has_lost_data => Condition::CatchingUp,
+                _ => Condition::Whole,
+            },
+            leads,
+            votes_at: Position(1),
+            progress: Some(progress),
+            notes: Notes {
+                troubles,
+                is_fault_shared: false,
+                usage,
+            },
+            ..CopyReport::default()
+        }
     }
-
-    /// Judges a log of older hosts. Only its own copies can tell that it lacks a leader.
-    fn by_links(&self, id: LogId, log: &Log) -> LogHealth {
-        let copies = log.hosts.iter().map(|host| self.copy_by_link(*host));
-        let log = LogHealth {
-            id,
-            name: log.name.clone(),
-            hosts: log.hosts.clone(),
-            policy: log.policy,
-            copies: copies.collect(),
-            voters: vec![log.hosts.clone()],
-            ..LogHealth::default()
-        };
-        judge(log, true)
-    }
-}
-
-/// Fills in what follows from the copies of a log.
-fn judge(mut log: LogHealth, has_leader: bool) -> LogHealth {
-    let count = |hosts: &[NodeId], counts: fn(&&CopyHealth) -> bool| {
-        let copies = hosts.iter().filter_map(|host| log.copy_on(*host));
-        copies.filter(counts).count()
-    };
-    let no_quorum = log.voters.iter().find_map(|voters| {
-        let needed = needed(log.policy.write_ack, voters.len());
-        let present = count(voters, |copy| copy.serves);
-        (present < needed).then(|| format!("it needs {needed} live copies, and has {present}"))
-    });
-    let outage = no_quorum.or_else(|| (!has_leader).then(|| "this host hears no leader".into()));
-    log.live_copies = count(&log.hosts, |copy| copy.standing == Standing::Live);
-    log.wanted_copies = log.hosts.len();
-    log.zones = log.live_copies.min(1);
-    log.serves = outage.is_none();
-    log.unmet.extend(outage.map(|why| Goal::Service.unmet(why)));
-    let unwell = log
-        .copies
-        .iter()
-        .find(|copy| copy.standing != Standing::Live);
-    let why = unwell.map(|copy| match copy.standing {
-        Standing::Silent => format!("{}: start it, or replace it", copy.why),
-        _ => copy.why.clone(),
-    });
-    log.unmet.extend(why.map(|why| Goal::Copies.unmet(why)));
-    log
 }
 
 impl Health {
@@ -294,7 +332,7 @@ impl Health {
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::{Epoch, Position, RoleKind, Status};
+    use quorate_core::{Epoch, RoleKind, Status};
 
     use super::*;
     use crate::Peer;
@@ -327,7 +365,6 @@ mod tests {
             own: ALL[0],
             policy: Policy::default(),
             state,
-            has_failed: false,
             is_stopping: false,
             linked: [(ALL[1], Some(second)), (ALL[2], third)].into(),
         }
@@ -375,12 +412,11 @@ mod tests {
             Peer::new(ALL[2], Position(8), SILENCE),
         ];
         let (report, health) = look(first);
-        assert_eq!(
-            health.catalog.outage(),
-            Some("it needs 2 live copies, and has 1")
-        );
+        let outage = health.catalog.outage().expect("it has no quorum");
+        assert!(outage.starts_with("it needs 2 live copies, and has 1: start hosts 2 3"));
         // Members of all later versions must read these.
-        assert_eq!(report.encode(), [2, 0, 2, 2, 3, 1, 3]);
-        assert_eq!(MemberReport::decode(&[2, 0, 2, 2, 3, 1, 3, 99]), report);
+        assert_eq!(report.encode(), [2, 0, 2, 2, 3, 1, 3, 0]);
+        assert_eq!(MemberReport::decode(&[2, 0, 2, 2, 3, 1, 3]), report);
+        assert_eq!(MemberReport::decode(&[2, 0, 2, 2, 3, 1, 3, 0, 99]), report);
     }
 }

@@ -5,17 +5,26 @@
 //! | file | decides |
 //! |---|---|
 //! | `thresholds.rs` | after which time something counts as down |
+//! | `trouble.rs` | which troubles the record of a copy shows |
+//! | `judge.rs`, `log_findings.rs` | the findings of the cluster, and those of each log |
+//! | `blame.rs` | whether a fault is that of a copy or of its log |
+//! | `words.rs` | the words and the next step for each cause |
 //! | `standing.rs` | whether a copy is live, catching up, stalled or silent |
 //! | `service.rs` | whether a log takes writes |
 //! | `stop.rs` | whether a host may stop |
 //! | `readiness.rs` | whether a host is back |
 //! | `availability.rs` | where the requests for a log go |
 //! | `programs.rs` | which hosts lack a version, or have other settings |
-//! | `first_log.rs` | the health of a server whose cluster has no catalog |
+//! | `first_log.rs` | the reports of a server whose cluster has no catalog |
 
 mod availability;
+mod blame;
+mod compat;
+mod finding;
 mod first_log;
 mod health;
+mod judge;
+mod log_findings;
 mod programs;
 mod readiness;
 mod service;
@@ -24,6 +33,8 @@ mod stop;
 #[cfg(test)]
 mod tests;
 pub(crate) mod thresholds;
+mod trouble;
+mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -32,11 +43,16 @@ use quorate_core::parts::CollectTree;
 use quorate_core::{Instant, NodeId};
 
 pub use self::availability::{Availability, LocalLog, Service, ServiceTracker};
+pub(crate) use self::blame::Blame;
+pub use self::finding::{Cause, Finding, Hosts, Level, Subject};
+pub(crate) use self::finding::{Remedy, Unmet};
 pub use self::first_log::{FirstLog, FirstLogTracker, MemberReport};
 pub use self::health::{Health, HostHealth, LogHealth};
-pub use self::readiness::{CopyReadiness, ProbedCopy, Recovery};
+pub use self::readiness::{CopyReadiness, Excuse, Recovery};
 pub use self::standing::{CopyHealth, Standing};
 use self::thresholds::SILENCE;
+pub use self::trouble::Trouble;
+pub(crate) use self::trouble::Troubles;
 use crate::catalog::{Catalog, CopyId, HostState, Log, LogId};
 use crate::heard::Heard;
 use crate::report::{Condition, Report};
@@ -62,6 +78,12 @@ pub(crate) struct View<'a> {
     holders: BTreeSet<NodeId>,
     /// Number of those that are silent or stalled.
     pub(crate) down_holders: usize,
+    /// `false` if the reports are those of the members of a first log, so that nothing is planned.
+    has_keepers: bool,
+    /// `true` while this host has no catalog.
+    pub(crate) is_empty_host: bool,
+    /// Reason for which this host has no confirmed catalog.
+    pub(crate) waits_for: Option<&'a Cause>,
 }
 
 impl<'a> View<'a> {
@@ -98,6 +120,9 @@ impl<'a> View<'a> {
             braked_at: since,
             down_holders: holders.iter().filter(|host| heard.is_down(**host)).count(),
             holders,
+            has_keepers: true,
+            is_empty_host: false,
+            waits_for: None,
         }
     }
 

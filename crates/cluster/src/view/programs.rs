@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_core::{NodeId, ReadLevel};
 
-use super::View;
+use super::{Cause, Hosts, View};
 use crate::report::Report;
 
 impl Report {
@@ -34,41 +34,42 @@ impl View<'_> {
     }
 
     /// Names the running hosts that lack a version which is in force.
-    pub(super) fn outdated_programs(&self) -> impl Iterator<Item = String> {
+    pub(super) fn outdated_programs(&self) -> impl Iterator<Item = Cause> {
         self.catalog.versions.iter().filter_map(|(kind, versions)| {
             let version = versions.in_force;
             let mut hosts = self.hosts_without(kind, version);
             hosts.retain(|host| self.heard.report(*host).is_some());
-            let hosts = list(&hosts)?;
-            Some(format!(
-                "version {version} of {kind:?} is in force: install it on {hosts}"
-            ))
+            Some(Cause::OutdatedProgram {
+                kind: kind.clone(),
+                version,
+                hosts: Hosts::some(hosts)?,
+            })
         })
     }
 
     /// Returns advice that leaves the cluster ok, because all of it is usual in a rolling update.
-    pub(super) fn notes_on_programs(&self) -> Vec<String> {
+    pub(super) fn notes_on_programs(&self) -> Vec<Cause> {
         let mut notes = Vec::new();
         for (kind, versions) in &self.catalog.versions {
             let version = versions.wanted;
             if version > versions.in_force
-                && let Some(hosts) = list(&self.hosts_without(kind, version))
+                && let Some(hosts) = Hosts::some(self.hosts_without(kind, version))
             {
-                notes.push(format!(
-                    "the switch of {kind:?} to version {version} waits until that runs on {hosts}"
-                ));
+                notes.push(Cause::SwitchWaits {
+                    kind: kind.clone(),
+                    version,
+                    hosts,
+                });
             }
         }
         let older = self
             .heard
             .reports()
             .filter(|report| !self.heard.is_current(report.id));
-        if let Some(hosts) = list(&older.map(|report| report.id).collect::<Vec<_>>())
+        if let Some(hosts) = Hosts::some(older.map(|report| report.id).collect::<Vec<_>>())
             && !self.settings.is_embedded
         {
-            notes.push(format!(
-                "no version can be switched until Quorate is updated on {hosts}"
-            ));
+            notes.push(Cause::OlderRelease(hosts));
         }
         let mut timings = BTreeMap::<_, Vec<_>>::new();
         let mut without_leases = Vec::new();
@@ -80,29 +81,20 @@ impl View<'_> {
         }
         if timings.len() > 1 {
             let each = timings
-                .iter()
-                .filter_map(|(timing, hosts)| Some(format!("{timing} on {}", list(hosts)?)));
+                .into_iter()
+                .map(|(timing, hosts)| format!("{timing} on {}", Hosts(hosts)));
             let each = each.collect::<Vec<_>>().join("; ");
-            notes.push(format!(
-                "the settings differ, and have to be equal for safe lease reads: {each}"
-            ));
+            notes.push(Cause::SettingsDiffer(each));
         }
         let mut logs = self.catalog.all_logs();
         if let Some((_, log)) = logs.find(|(_, log)| log.policy.read_level == ReadLevel::Lease)
-            && let Some(hosts) = list(&without_leases)
+            && let Some(hosts) = Hosts::some(without_leases)
         {
-            notes.push(format!(
-                "log {:?} has the read level `lease`, but its reads ask a quorum: set `leases` on {hosts}",
-                log.name
-            ));
+            notes.push(Cause::NoLeases {
+                log: log.name.clone(),
+                hosts,
+            });
         }
         notes
     }
-}
-
-/// Returns words such as "hosts 2 3", unless there are no hosts.
-pub(super) fn list(hosts: &[NodeId]) -> Option<String> {
-    let noun = if hosts.len() == 1 { "host" } else { "hosts" };
-    let ids: Vec<_> = hosts.iter().map(ToString::to_string).collect();
-    (!ids.is_empty()).then(|| format!("{noun} {}", ids.join(" ")))
 }

@@ -1,31 +1,22 @@
 //! The answer to "is this host back?" It speaks of no other host: otherwise one dead host would take
 //! all others out of their service.
 
-use std::sync::Arc;
-use std::time::Duration;
+use quorate_core::{Instant, NodeId, Position};
+use quorate_host::Standing::Admitted;
 
-use quorate_core::{Configuration, Instant, NodeId, Position, Status};
+use super::Trouble;
+use super::thresholds::WITHOUT_QUORUM;
+use crate::{Health, LogId, LogState};
 
-use super::thresholds::{STALL, WITHOUT_QUORUM};
-use crate::Health;
-
-/// Copy that runs on this host, at the time of a probe.
-#[derive(Clone, Debug)]
-pub struct ProbedCopy {
-    /// This host.
-    pub own: NodeId,
-    /// Status of the protocol.
-    pub status: Status,
-    /// Configuration in force.
-    pub members: Arc<Configuration>,
-    /// Last log index that it has applied.
-    pub applied: Position,
-    /// Time for which its event loop has been within the state machine.
-    pub applying_for: Duration,
-    /// `true` if it is admitted, and neither its files nor its state are under repair.
-    pub is_intact: bool,
-    /// `true` while it fetches a snapshot.
-    pub is_fetching: bool,
+/// Troubles of a copy that leave its host ready.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Excuse {
+    /// Each counts.
+    None,
+    /// A fault of its state machine that the other copies could not confirm yet.
+    NewFault,
+    /// All, because they are those of its log.
+    Any,
 }
 
 /// Contribution of one copy to the readiness of its host.
@@ -75,16 +66,36 @@ pub struct Recovery {
 
 impl Recovery {
     /// Judges the copy.
-    pub fn judge(&mut self, now: Instant, copy: &ProbedCopy) -> CopyReadiness {
-        let ProbedCopy {
-            own,
+    pub fn judge(&mut self, now: Instant, state: &LogState, excuse: Excuse) -> CopyReadiness {
+        let LogState {
+            copy,
             status,
-            members,
+            configuration: members,
             ..
-        } = copy;
-        if !copy.is_intact || (!self.has_read && status.last == Position::ZERO) {
+        } = state;
+        let own = &copy.id;
+        let troubles = Trouble::all_of(state);
+        let is_repaired = |trouble: &Trouble| {
+            matches!(
+                trouble,
+                Trouble::Returning | Trouble::StateDiffers | Trouble::FilesDamaged
+            )
+        };
+        let is_admitted = copy
+            .history
+            .as_ref()
+            .is_none_or(|history| history.standing == Admitted);
+        let has_stopped = copy.has_ended || copy.halted.is_some();
+        if excuse != Excuse::None && (has_stopped || state.hangs()) {
+            return CopyReadiness::Waits;
+        } else if has_stopped {
+            return CopyReadiness::STOPPED;
+        } else if !is_admitted
+            || troubles.iter().any(is_repaired)
+            || (!self.has_read && status.last == Position::ZERO)
+        {
             return CopyReadiness::Unready("is empty or under repair");
-        } else if copy.applying_for >= STALL {
+        } else if state.hangs() {
             return CopyReadiness::Unready("hangs in a command");
         }
         let votes = members.votes(*own);
@@ -99,7 +110,7 @@ impl Recovery {
                 .map_or(CopyReadiness::Waits, |_| CopyReadiness::Serves);
         }
         let has_work =
-            copy.applied < status.committed || (copy.is_fetching && status.leader.is_some());
+            copy.applied < status.committed || (copy.fetch.is_some() && status.leader.is_some());
         self.advanced
             .take_if(|(applied, _)| has_work || *applied != copy.applied);
         let (_, since) = self.advanced.get_or_insert((copy.applied, now));
@@ -113,17 +124,20 @@ impl Recovery {
 }
 
 impl Health {
-    /// Checks that each copy on `host` applies its commands, if its log serves.
+    /// Checks that each copy on `host` applies its commands, if its log serves and `counts`.
     ///
     /// # Errors
     /// A log whose copy does not, and the reason.
     #[doc(hidden)]
-    pub fn applies(&self, host: NodeId) -> Result<(), String> {
+    pub fn applies(&self, host: NodeId, counts: impl Fn(LogId) -> bool) -> Result<(), String> {
         for log in self
             .all()
             .filter(|log| log.serves && log.hosts.contains(&host))
         {
-            if let Some(copy) = log.copy_on(host).filter(|copy| !copy.applies) {
+            if let Some(copy) = log
+                .copy_on(host)
+                .filter(|copy| !copy.applies && counts(log.id))
+            {
                 return Err(format!("{}: {}", log.title(), copy.why));
             }
         }
@@ -133,15 +147,18 @@ impl Health {
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::{Epoch, RoleKind};
+    use std::time::Duration;
+
+    use quorate_core::{Configuration, Epoch, RoleKind, Status};
 
     use super::CopyReadiness::{Serves, Unready, Waits};
     use super::*;
     use crate::CopyHealth;
+    use crate::view::thresholds::STALL;
 
     const OWN: NodeId = NodeId(1);
 
-    fn whole() -> ProbedCopy {
+    fn whole() -> LogState {
         let status = Status {
             role: RoleKind::Follower,
             epoch: Epoch::default(),
@@ -153,15 +170,12 @@ mod tests {
             bytes: 0,
             configured: Position::ZERO,
         };
-        ProbedCopy {
-            own: OWN,
+        let mut state = LogState::new(
             status,
-            members: Configuration::founding(&[OWN, NodeId(2)], &[]).into(),
-            applied: Position(8),
-            applying_for: Duration::ZERO,
-            is_intact: true,
-            is_fetching: false,
-        }
+            Configuration::founding(&[OWN, NodeId(2)], &[]).into(),
+        );
+        state.copy.id = OWN;
+        state
     }
 
     #[test]
@@ -175,21 +189,21 @@ mod tests {
 
     #[test]
     fn a_copy_that_has_caught_up_is_unready_under_repair_without_its_vote_or_while_it_hangs() {
-        let judge = |change: fn(&mut ProbedCopy)| {
+        let judge = |change: fn(&mut LogState)| {
             let mut copy = whole();
             change(&mut copy);
             let mut recovery = Recovery {
                 has_read: true,
                 ..Recovery::default()
             };
-            recovery.judge(Instant::ZERO, &copy)
+            recovery.judge(Instant::ZERO, &copy, Excuse::None)
         };
         assert_eq!(judge(|_| ()), Serves);
         assert_eq!(judge(|copy| copy.status.leader = None), Waits);
         let unready = [
-            judge(|copy| copy.is_intact = false),
+            judge(|copy| copy.is_returning = true),
             judge(|copy| copy.status.configured = Position(9)),
-            judge(|copy| copy.applying_for = STALL),
+            judge(|state| state.copy.applying_for = STALL),
         ];
         assert!(
             unready.iter().all(|copy| matches!(copy, Unready(_))),
@@ -202,10 +216,10 @@ mod tests {
         for (applied, stops_counting) in [(8, true), (7, false)] {
             let mut copy = whole();
             copy.status.leader = None;
-            copy.applied = Position(applied);
+            copy.copy.applied = Position(applied);
             let mut recovery = Recovery::default();
             let times = [0, 59, 60].map(|seconds| Instant::ZERO + Duration::from_secs(seconds));
-            let waits = times.map(|now| recovery.judge(now, &copy) == Waits);
+            let waits = times.map(|now| recovery.judge(now, &copy, Excuse::None) == Waits);
             assert_eq!(waits, [false, false, stops_counting]);
         }
     }
@@ -218,8 +232,10 @@ mod tests {
             host: OWN,
             ..CopyHealth::default()
         }];
-        assert!(health.applies(OWN).is_ok());
+        assert!(health.applies(OWN, |_| true).is_ok());
         health.catalog.serves = true;
-        assert!(health.applies(OWN).is_err() && health.applies(NodeId(2)).is_ok());
+        assert!(
+            health.applies(OWN, |_| true).is_err() && health.applies(NodeId(2), |_| true).is_ok()
+        );
     }
 }

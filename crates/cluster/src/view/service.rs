@@ -2,27 +2,10 @@
 
 use quorate_core::{NodeId, WriteAck};
 
-use super::View;
-use super::standing::{CopyHealth, Standing};
+use super::{Cause, CopyHealth, Hosts, Remedy, Unmet, View};
 use crate::catalog::{CopyId, Log};
-use crate::planner::Plan;
+use crate::planner::{Goal, Plan};
 use crate::report::{Condition, CopyReport, Lead};
-
-/// Reason for which a log takes no writes.
-pub(super) struct Outage {
-    pub(super) why: String,
-    /// `true` if so many copies have lost their data that only a rescue helps.
-    pub(super) needs_rescue: bool,
-}
-
-impl Outage {
-    fn new(why: impl Into<String>) -> Self {
-        Self {
-            why: why.into(),
-            needs_rescue: false,
-        }
-    }
-}
 
 /// Returns the number of so many `voters` that a write needs.
 pub(super) const fn needed(level: WriteAck, voters: usize) -> usize {
@@ -71,72 +54,58 @@ impl View<'_> {
         copy: CopyId,
         log: &Log,
         copies: &[CopyHealth],
-    ) -> Option<Outage> {
-        if let Err(why) = self.check_replacement(copy.log, log) {
-            return Some(Outage::new(why));
+    ) -> Option<Unmet> {
+        let cause = if let Err(why) = self.check_replacement(copy.log, log) {
+            Cause::RestoreUnconfirmed(why)
         } else if log.is_restoring {
-            let why = "it begins from a backup, and serves once a majority of its hosts has that";
-            return Some(Outage::new(why));
-        } else if log.history.is_none() {
-            let founders = self.founders(log, plan, &[].into()).err();
-            return Some(Outage::new(
-                founders.as_deref().unwrap_or("it is being founded"),
-            ));
-        }
-        let stalled = copies.iter().find(|one| one.standing == Standing::Stalled);
-        let mut outage = self
-            .missing_quorum(copy, log)
-            .or_else(|| self.missing_leader(copy, log))
-            .or_else(|| self.lasting_seal(copy, log))
-            .or_else(|| {
-                let answers = copies.iter().any(|one| one.serves && one.applies);
-                (!answers).then(|| Outage::new(self.explain_refusal(copy, copies)))
-            })?;
-        // It may wait for something that only an operator can bring about.
-        if let Some((first, rest)) = stalled.and_then(|one| one.why.split_at_checked(1)) {
-            outage.why = format!("{}. {}{rest}", outage.why, first.to_uppercase());
-        }
-        Some(outage)
+            Cause::Restoring
+        } else if log.history.is_none() && self.has_keepers {
+            self.founders(log, plan, &[].into())
+                .err()
+                .unwrap_or(Cause::Founding)
+        } else if let Some(unmet) = self.missing_quorum(copy, log) {
+            return Some(unmet);
+        } else {
+            let answers = copies.iter().any(|one| one.serves && one.applies);
+            self.missing_leader(copy, log)
+                .or_else(|| self.lasting_seal(copy, log))
+                .or_else(|| (!answers).then(|| self.explain_refusal(copy, copies)))?
+        };
+        Some(Goal::Service.unmet(cause))
     }
 
     /// Returns the reason for which a log stays sealed. A short seal only delays its requests.
-    fn lasting_seal(&self, copy: CopyId, log: &Log) -> Option<Outage> {
+    fn lasting_seal(&self, copy: CopyId, log: &Log) -> Option<Cause> {
         if !self.is_long_sealed(copy, log) {
             return None;
         }
         let is_agreed = !self.catalog.is_sealing(log) || self.succession(copy, log).is_some();
         let stored = self.stored_seals(copy, log);
-        let needs_rescue = !is_agreed && stored.iter().any(|(_, one)| one.seal != stored[0].1.seal);
-        let reason = if is_agreed {
-            "waits for a quorum of the catalog"
-        } else if needs_rescue {
-            "rival primaries have sealed it differently: start all its hosts, and if that \
-             does not help, rescue the log"
+        Some(if is_agreed {
+            Cause::SealAwaitsCatalog
+        } else if stored.iter().any(|(_, one)| one.seal != stored[0].1.seal) {
+            Cause::RivalSeals(Hosts(log.hosts.clone()))
         } else {
-            "waits until a majority of its hosts has stored that"
-        };
-        Some(Outage {
-            why: format!("it is sealed for another policy, and {reason}"),
-            needs_rescue,
+            Cause::SealAwaitsCopies
         })
     }
 
     /// Returns the reason for which no copy answers, although the log has a leader and a quorum.
-    fn explain_refusal(&self, copy: CopyId, copies: &[CopyHealth]) -> &'static str {
+    fn explain_refusal(&self, copy: CopyId, copies: &[CopyHealth]) -> Cause {
         if !copies.iter().any(|one| one.applies) {
-            "no copy has applied its commands yet"
+            Cause::NothingApplied
         } else if self
             .catalog
             .all_logs()
             .any(|(_, log)| log.replaces == Some(copy.log))
         {
-            "it is being replaced, and its hosts hear no quorum of the catalog"
+            Cause::ReplacementCutOff
         } else {
-            "its hosts wait for the catalog of their cluster"
+            Cause::AwaitsCatalog
         }
     }
 
-    fn missing_quorum(&self, copy: CopyId, log: &Log) -> Option<Outage> {
+    fn missing_quorum(&self, copy: CopyId, log: &Log) -> Option<Unmet> {
         let lead = self.lead(copy, log);
         let is_moving = log.change.is_some() || !log.leaving.is_empty();
         // An older leader does not say that it has swapped a voter.
@@ -159,8 +128,8 @@ impl View<'_> {
             if present + unknown >= needed {
                 return None;
             }
-            let mut why = format!("it needs {needed} live copies, and has {present}");
-            let with_data = voters.len() - voters.iter().filter(is_empty).count();
+            let (empty, kept): (Vec<NodeId>, Vec<_>) = voters.iter().partition(is_empty);
+            let with_data = kept.len();
             // A primary goes on leading without a quorum, but cannot readmit anybody. At the other
             // levels, primary-backup goes on from a single copy.
             let is_stuck = if log.policy.protocol.is_consensus() {
@@ -172,19 +141,40 @@ impl View<'_> {
             // At `all`, a copy that has lost its data counts again only once there is a primary.
             let lacks_primary =
                 lead.is_none() && present > 0 && log.policy.write_ack == WriteAck::All;
-            let needs_rescue = is_stuck && !log.is_in_memory() && with_data < needed;
-            if needs_rescue {
-                why += ". Too many copies have lost data to catch up: if that stays so, \
-                        rescue the log";
-            } else if let Some(host) = voters.iter().find(is_silent_newcomer) {
-                why = format!(
-                    "{why}. Host {host} has got a vote in a move, and is silent: start it, or \
-                     rescue the log"
-                );
-            } else if lacks_primary && !self.needs_no_operator(copy, log) {
-                why = format!("{why}. It {}", self.advise_promotion(copy, log));
+            if is_stuck && !log.is_in_memory() && with_data < needed {
+                return Some(Goal::Service.unmet(loss(
+                    copy,
+                    needed,
+                    present,
+                    Hosts(empty),
+                    Hosts(kept),
+                )));
             }
-            Some(Outage { why, needs_rescue })
+            let remedy = match voters.iter().find(is_silent_newcomer) {
+                Some(host) => Some(Remedy::SilentNewcomer(*host)),
+                None if lacks_primary && !self.needs_no_operator(copy, log) => {
+                    self.most_complete(copy, log).map(Remedy::Promotion)
+                }
+                None => None,
+            };
+            let missing = Hosts(
+                voters
+                    .iter()
+                    .filter(|host| !follows(host))
+                    .copied()
+                    .collect(),
+            );
+            let is_any_heard = voters.iter().any(|host| self.heard.report(*host).is_some());
+            let cause = if is_any_heard || copy == CopyId::CATALOG {
+                Cause::NoQuorum {
+                    needed,
+                    present,
+                    missing,
+                }
+            } else {
+                Cause::AllSilent { needed, missing }
+            };
+            Some(Goal::Service.unmet(cause).with(remedy))
         })
     }
 
@@ -200,20 +190,28 @@ impl View<'_> {
             && others.into_iter().any(|host| self.is_full(host))
     }
 
-    fn missing_leader(&self, copy: CopyId, log: &Log) -> Option<Outage> {
+    fn missing_leader(&self, copy: CopyId, log: &Log) -> Option<Cause> {
         let is_full = |host| self.is_full(host);
-        let why = match self.lead(copy, log) {
-            Some((host, Some(lead))) if lead.is_blocked && !self.hosts_of(log).any(is_full) => {
-                format!("host {host} leads it, but too few copies store its entries")
+        let host = self.settings.id;
+        match self.lead(copy, log) {
+            Some((leader, Some(lead))) if lead.is_blocked && !self.hosts_of(log).any(is_full) => {
+                Some(Cause::Blocked { leader })
             }
-            Some(_) => return None,
-            None if self.lacks_only_room(copy, log) => return None,
-            None if self.needs_no_operator(copy, log) => {
-                "it has no leader, and is about to get one".to_owned()
+            Some(_) => None,
+            // Hosts without keepers tell nothing about their other logs.
+            None if !self.has_keepers => {
+                (copy == CopyId::CATALOG).then_some(Cause::HearsNoLeader {
+                    host,
+                    is_learner: !log.hosts.contains(&host),
+                    policy: log.policy,
+                })
             }
-            None => format!("it {}", self.advise_promotion(copy, log)),
-        };
-        Some(Outage::new(why))
+            None if self.lacks_only_room(copy, log) => None,
+            None if self.needs_no_operator(copy, log) => Some(Cause::Electing),
+            None => Some(Cause::NoPrimary {
+                best: self.most_complete(copy, log),
+            }),
+        }
     }
 
     /// Returns `true` if a log that has the copies for a write also gets a leader by itself, or if
@@ -233,14 +231,34 @@ impl View<'_> {
         log.policy.protocol.is_consensus() || (is_safe && self.catalog.is_managed)
     }
 
-    /// Returns the advice for a log without a primary, as a sentence without its subject.
-    fn advise_promotion(&self, copy: CopyId, log: &Log) -> String {
+    /// Returns the host to promote in a log without a primary.
+    fn most_complete(&self, copy: CopyId, log: &Log) -> Option<NodeId> {
         let last = |host: &NodeId| Some((self.heard.copy(*host, copy)?.orphan?, *host));
-        match log.hosts.iter().filter_map(last).max() {
-            Some((_, host)) => {
-                format!("has no primary: start that, or promote the copy on host {host}")
-            }
-            None => "has no primary".to_owned(),
+        log.hosts
+            .iter()
+            .filter_map(last)
+            .max()
+            .map(|(_, host)| host)
+    }
+}
+
+/// Returns the cause for a log of which too many copies are `empty`.
+fn loss(copy: CopyId, needed: usize, present: usize, empty: Hosts, kept: Hosts) -> Cause {
+    if kept.0.is_empty() {
+        Cause::AllCopiesLost { needed, empty }
+    } else if copy == CopyId::CATALOG {
+        Cause::CatalogLost {
+            needed,
+            present,
+            empty,
+            kept,
+        }
+    } else {
+        Cause::QuorumLost {
+            needed,
+            present,
+            empty,
+            kept,
         }
     }
 }

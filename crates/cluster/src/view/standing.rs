@@ -4,8 +4,7 @@ use std::fmt;
 
 use quorate_core::NodeId;
 
-use super::View;
-use super::thresholds::STALL;
+use super::{Cause, Trouble, View};
 use crate::catalog::{CopyId, Log};
 use crate::report::{Condition, CopyReport, Pace, Stall};
 
@@ -50,6 +49,11 @@ pub struct CopyHealth {
     /// `true` if it has applied all that was committed when it opened, and goes on applying.
     #[doc(hidden)]
     pub applies: bool,
+    /// Reason for which it is not live.
+    #[doc(hidden)]
+    pub trouble: Option<Trouble>,
+    /// `true` if it takes part in commits. It does so also after its state machine has panicked.
+    pub(super) stores: bool,
 }
 
 impl View<'_> {
@@ -71,38 +75,39 @@ impl View<'_> {
     pub(crate) fn copy_health(&self, host: NodeId, copy: CopyId, log: &Log) -> CopyHealth {
         let report = self.heard.copy(host, copy);
         let standing = self.standing(host, copy, log);
+        let trouble = (standing != Standing::Live).then(|| self.trouble(host, copy, log));
         CopyHealth {
             host,
             standing,
-            why: match standing {
-                Standing::Live => String::new(),
-                _ => self.explain(host, copy, log),
-            },
+            why: trouble
+                .clone()
+                .map(|trouble| Cause::Copy(host, trouble).what())
+                .unwrap_or_default(),
+            trouble,
+            stores: report.is_some_and(CopyReport::stores),
             serves: report.is_some_and(CopyReport::serves),
             applies: report.is_some_and(CopyReport::applies),
         }
     }
 
     /// Returns the reason for which a copy is not live.
-    pub(crate) fn explain(&self, host: NodeId, copy: CopyId, log: &Log) -> String {
+    pub(crate) fn explain(&self, host: NodeId, copy: CopyId, log: &Log) -> Cause {
+        Cause::Copy(host, self.trouble(host, copy, log))
+    }
+
+    fn trouble(&self, host: NodeId, copy: CopyId, log: &Log) -> Trouble {
         let Some(report) = self.heard.report(host) else {
-            return format!("host {host} is silent");
+            return Trouble::Silent;
         };
         if self.heard.is_in_crash_loop(host, copy) {
-            return format!("host {host} is in a crash loop");
+            return Trouble::CrashLoop;
         } else if let Some(leader) = self.unheard_leader(host, copy, log) {
-            return Stall::CutOff(leader).explain(host);
+            return Trouble::CutOff { leader };
         }
-        let closed = CopyReport::default();
-        let why = report.copies.get(&copy).unwrap_or(&closed).explain(host);
-        let leader = self.leader(copy, log);
-        let lead = leader.and_then(|leader| self.heard.copy(leader, copy)?.lead());
-        if lead.is_some_and(|lead| lead.slows_writes_for == Some(host)) {
-            return format!(
-                "{why}. Writes are slowed down to half its speed until it has caught up"
-            );
-        }
-        why
+        report
+            .copies
+            .get(&copy)
+            .map_or(Trouble::Opening, CopyReport::trouble)
     }
 }
 
@@ -121,37 +126,47 @@ impl CopyReport {
 
     /// Returns the reason for which this copy, which is on `host`, is not live.
     pub(crate) fn explain(&self, host: NodeId) -> String {
-        let state = match (&self.condition, self.pace()) {
-            (Condition::Failed { why, .. }, _) => format!("has failed: {why}"),
-            (Condition::Held(why), _) => format!("is closed: {why}"),
-            (_, Some(Pace::Stalled(stall))) => return stall.explain(host),
-            (Condition::Closed, _) => "is being opened".to_owned(),
-            (Condition::Fetching { stored, size, .. }, _) => {
-                let percent = u128::from(*stored) * 100 / u128::from(*size).max(1);
-                let mebibytes = size.div_ceil(1 << 20);
-                format!("catches up: it has fetched {percent} % of {mebibytes} MiB")
-            }
-            _ => "catches up".to_owned(),
-        };
-        format!("the copy on host {host} {state}")
+        Cause::Copy(host, self.trouble()).what()
     }
-}
 
-impl Stall {
-    fn explain(&self, host: NodeId) -> String {
-        match self {
-            Self::Hangs => format!(
-                "the copy on host {host} has applied no command for over {STALL:?}: its state \
-                 machine hangs, or is very slow"
-            ),
-            Self::GetsNoData => format!("the copy on host {host} is behind, and gets no data"),
-            Self::CutOff(leader) => {
-                format!("host {host} does not hear host {leader}, which leads it: check their link")
-            }
-            Self::NoRoomToFetch => {
-                format!("host {host} has no room for the snapshot that it needs")
-            }
-            Self::Failure(why) => format!("the copy on host {host} is stalled: {why}"),
+    pub(super) fn has_halted(&self) -> bool {
+        matches!(self.notes.troubles.0[..], [Trouble::Halted { .. }, ..])
+    }
+
+    /// Returns the trouble that explains best why it is not live. Older hosts tell only sentences.
+    pub(super) fn trouble(&self) -> Trouble {
+        use Trouble::{
+            DiskExhausted, DiskFull, Halted, Returning, SnapshotFailed, StateDiffers, Undecodable,
+            Waiting,
+        };
+        match (&self.condition, self.pace(), self.notes.troubles.0.first()) {
+            (Condition::Failed { why, .. }, _, Some(Halted { index, .. })) => Halted {
+                index: *index,
+                why: why.clone(),
+            },
+            (
+                ..,
+                Some(
+                    told @ (Halted { .. } | StateDiffers | DiskExhausted | Waiting(_) | Returning),
+                ),
+            )
+            | (
+                _,
+                Some(Pace::Stalled(Stall::Failure(_))),
+                Some(told @ (Undecodable | DiskFull | SnapshotFailed)),
+            ) => told.clone(),
+            (Condition::Failed { why, .. }, ..) => Trouble::Failed(why.clone()),
+            (Condition::Held(why), ..) => Trouble::Held(why.clone()),
+            (_, Some(Pace::Stalled(stall)), _) => match stall {
+                Stall::Hangs => Trouble::Hangs,
+                Stall::GetsNoData => Trouble::GetsNoData,
+                Stall::CutOff(leader) => Trouble::CutOff { leader: *leader },
+                Stall::NoRoomToFetch => Trouble::NoRoomToFetch,
+                Stall::Failure(why) => Trouble::Stalled(why.clone()),
+            },
+            (Condition::Closed, ..) => Trouble::Opening,
+            (Condition::Fetching { stored, size, .. }, ..) => Trouble::fetching(*stored, *size),
+            _ => Trouble::Behind,
         }
     }
 }

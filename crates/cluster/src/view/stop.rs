@@ -1,10 +1,11 @@
 //! The answer to "can this host stop now, without stopping a log?"
 
-use quorate_core::NodeId;
+use quorate_core::{Durability, NodeId};
 
 use super::health::{Health, HostHealth, LogHealth};
 use super::service::needed;
-use super::standing::Standing;
+use super::standing::{CopyHealth, Standing};
+use crate::LogId;
 
 impl Health {
     /// Checks that each log in which `host` votes keeps enough live copies that hear each other.
@@ -29,6 +30,22 @@ impl Health {
 
     /// Returns the reason for which a log cannot do without `host`.
     fn need_for(&self, host: NodeId, log: &LogHealth) -> Option<String> {
+        let has_fault = |copy: &CopyHealth| {
+            log.shared_fault
+                .as_ref()
+                .zip(copy.trouble.as_ref())
+                .is_some_and(|(fault, own)| own.is_like(fault))
+        };
+        // Only restarts can bring the program that mends a fault of the log.
+        let awaits_mend = log.id != LogId::CATALOG && log.shared_fault.is_some();
+        if awaits_mend && !log.serves && log.policy.durability != Durability::Memory {
+            return None;
+        }
+        // The other faulty copies keep the data and the quorum, for a mended one that answers.
+        let is_faulty = awaits_mend && log.copy_on(host).is_some_and(has_fault);
+        let counts = |copy: &CopyHealth| {
+            copy.standing == Standing::Live || (is_faulty && copy.stores && has_fault(copy))
+        };
         let level = log.policy.write_ack;
         // The host may get its vote between this answer and its stop.
         let has_few_voters = |voters: &Vec<NodeId>| needed(level, voters.len()) >= voters.len();
@@ -44,7 +61,7 @@ impl Health {
             let mut live = Vec::new();
             let mut reasons = Vec::new();
             for other in voters.iter().filter(|other| **other != host) {
-                match self.live_host(*other, log) {
+                match self.live_host(*other, log, counts) {
                     Ok(other) => live.push(other),
                     Err(why) => reasons.push(why),
                 }
@@ -69,12 +86,17 @@ impl Health {
     }
 
     /// Returns a host on whose copy a log can rely, or the reason for which it cannot.
-    fn live_host(&self, id: NodeId, log: &LogHealth) -> Result<&HostHealth, String> {
+    fn live_host(
+        &self,
+        id: NodeId,
+        log: &LogHealth,
+        counts: impl Fn(&CopyHealth) -> bool,
+    ) -> Result<&HostHealth, String> {
         let host = self.hosts.iter().find(|host| host.id == id);
         let copy = log.copies.iter().find(|copy| copy.host == id);
         match host.zip(copy) {
             None => Err(format!("nothing is known of the copy on host {id}")),
-            Some((_, copy)) if copy.standing != Standing::Live => Err(copy.why.clone()),
+            Some((_, copy)) if !counts(copy) => Err(copy.why.clone()),
             Some((host, _)) if host.is_stopping => Err(format!("host {id} is stopping")),
             Some((host, _)) => Ok(host),
         }

@@ -322,6 +322,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.snapshots.newest()
     }
 
+    /// Returns the size of the last complete snapshot and of all entries that were applied since.
+    #[doc(hidden)]
+    pub const fn stored_bytes(&self) -> u64 {
+        self.snapshots.stored_bytes()
+    }
+
     /// Returns the status of the log.
     pub const fn status(&self) -> Status {
         self.leading.status

@@ -22,6 +22,7 @@ mod journal_queue;
 mod sharing;
 mod snapshots;
 mod space;
+mod status;
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -44,7 +45,8 @@ pub use self::snapshots::{
     SnapshotFailure, SnapshotIo, SnapshotTask, SnapshotWorker, load_snapshot,
 };
 use self::space::Space;
-pub use self::space::Troubles;
+#[doc(hidden)]
+pub use self::status::{CopyStatus, Counters, Unsaved};
 
 /// Longest time for which a stop waits for the last snapshot. Without it, the next start is slow.
 const LAST_SNAPSHOT_MAX: Duration = Duration::from_secs(20);

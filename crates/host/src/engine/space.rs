@@ -5,11 +5,9 @@
 //! quarter is for deletes, after which a smaller snapshot can replace the files. Then the member
 //! stops taking entries, which leaves the rest to records in its queue and to votes.
 
-use quorate_core::{
-    Clock, Event, NodeId, Position, ReplicatedLog, SealStatus, SnapshotMeta, StateMachine,
-};
+use quorate_core::{Clock, Event, ReplicatedLog, SnapshotMeta, StateMachine};
 
-use super::{Driver, Engine, SnapshotTask};
+use super::{Driver, Engine, SnapshotTask, Unsaved};
 
 /// Space on this member's disk.
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,26 +26,6 @@ pub(super) struct Space {
     undecodable: Option<Failed>,
     /// Set if the last snapshot of another member did not fit.
     unfetched: Option<Failed>,
-}
-
-/// Troubles of a running member that its status does not show.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Troubles {
-    /// Reason for which its last snapshot was not written.
-    pub snapshot: Option<&'static str>,
-    /// Reason for which its state takes no commands.
-    pub state: Option<&'static str>,
-    /// `true` if the last snapshot that it has fetched did not fit on the disk.
-    pub lacks_room_to_fetch: bool,
-    /// Member for which this leader slows the writes down.
-    pub slows_writes_for: Option<NodeId>,
-    /// Future voter whose gap does not shrink, and for which this leader slows no writes down.
-    pub outpaced: Option<NodeId>,
-    /// Log index since which the states differ, while no majority agrees on one.
-    pub undecided_since: Option<Position>,
-    /// Its way to the next generation of its log.
-    pub sealing: SealStatus,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +50,21 @@ impl Space {
     /// Records that a fetched snapshot did not fit beside `newest`.
     pub(super) const fn on_no_room_to_fetch(&mut self, newest: Option<SnapshotMeta>) {
         self.unfetched = Some(Failed { newest });
+    }
+
+    /// Returns the reason for which no snapshot has followed `newest`.
+    #[inline]
+    pub(super) fn unsaved(&self, newest: Option<SnapshotMeta>) -> Option<Unsaved> {
+        if self.undecodable == Some(Failed { newest }) {
+            return Some(Unsaved::Undecodable);
+        }
+        (self.snapshot_failed == Some(Failed { newest })).then_some(Unsaved::NoRoom)
+    }
+
+    /// Returns `true` if a fetched snapshot did not fit beside `newest`.
+    #[inline]
+    pub(super) fn lacks_room_to_fetch(&self, newest: Option<SnapshotMeta>) -> bool {
+        self.unfetched == Some(Failed { newest })
     }
 
     /// Decides if the disk counts as full. Returns that only if it has changed.
@@ -104,34 +97,6 @@ impl Space {
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
-    /// Returns the troubles that the status does not show.
-    #[doc(hidden)]
-    pub fn troubles(&self) -> Troubles {
-        const UNDECODABLE: &str =
-            "it cannot save its state, because the type does not decode what it has encoded";
-        const NO_ROOM: &str =
-            "it cannot save its state, because the disk is full or too many files are open";
-        const DIFFERS: &str = "its state differs from that of the other copies";
-        let space = &self.space;
-        // Any later snapshot ends a failure.
-        let lasts = |failed: Option<Failed>| {
-            failed.is_some_and(|failed| failed.newest == self.replica.snapshot())
-        };
-        let undecodable = lasts(space.undecodable).then_some(UNDECODABLE);
-        let differs = self.replica.differs_since().map(|_| DIFFERS);
-        let snapshot = undecodable.or(lasts(space.snapshot_failed).then_some(NO_ROOM));
-        Troubles {
-            // Nothing would repeat a needless snapshot, so its failure would never end.
-            snapshot: snapshot.filter(|_| !self.replica.is_last_snapshot_needless()),
-            state: differs.or(undecodable.filter(|_| space.is_unstorable)),
-            lacks_room_to_fetch: lasts(space.unfetched),
-            slows_writes_for: self.replica.slows_writes_for(),
-            outpaced: self.replica.outpaced(),
-            undecided_since: self.replica.undecided_since(),
-            sealing: self.replica.seal_status(),
-        }
-    }
-
     /// Tells the replica and the operator about changes.
     pub(super) fn follow_space(&mut self, clock: Clock, driver: &mut impl Driver<L, S>) {
         let spare_bytes = driver.io().spare_bytes();

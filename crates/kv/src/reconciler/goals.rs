@@ -200,13 +200,13 @@ impl Goals {
     ) -> Option<ClusterOrder> {
         let (health, catalog) = (keeper.health(), &known.catalog);
         let mut all = health.logs.iter().chain([&health.catalog]);
-        let is_calm = all.all(|log| log.unmet.iter().all(|it| it.goal == Aim::Leader));
+        let is_calm = all.all(|log| log.missed_goals().all(|goal| goal == Aim::Leader));
         let mut needs = self.needs(known, &health);
         needs.order_by_key(|(id, _)| failures(catalog, *id).count());
         needs.into_iter().find_map(|(id, need)| {
             let (shard, failed) = (&catalog.shards[&id], failures(catalog, id).count().min(8));
             let has_waited = idle >= (BACKOFF.0 * (1 << failed)).min(BACKOFF.1);
-            let is_whole = |it: &LogHealth| it.unmet.iter().all(|it| it.goal == Aim::Leader);
+            let is_whole = |it: &LogHealth| it.missed_goals().all(|goal| goal == Aim::Leader);
             if !has_waited || catalog.change_of(id).is_some() {
                 return None;
             } else if id == ShardId::FIRST {

@@ -268,7 +268,7 @@ fn nothing_moves_unasked_until_the_autopilot_is_on() {
     hosts.order(&format!("QUORATE ADD 4 {}", hosts.peer(4)));
     fill(hosts.host(1), 1);
     hosts.kill(3);
-    hosts.shows(1, "host 3 is silent: start it, or drain it");
+    hosts.shows(1, "host 3 is silent: start host 3, or drain it");
     assert_eq!(hosts.ask(1, "QUORATE AUTOPILOT"), "$3\r\noff\r\n");
     assert!(rows(hosts.host(1), "CHANGES").is_empty());
 

@@ -155,7 +155,7 @@ fn the_page_and_the_json_are_served_with_and_without_a_catalog() {
     let members = [1, 2].map(start);
     shows(r#"{"host":3,"standing":"silent""#);
     assert!(get(&metrics[0], "/").1.starts_with("<!doctype html>"));
-    shows("host 3 is silent: start it");
+    shows("host 3 is silent: start host 3");
     let _third = start(3);
     shows(r#"{"host":1,"ok":true"#);
     members[0].until("QUORATE DATABASE 1 CREATE paxos\n", "+OK\r\n");

@@ -78,7 +78,7 @@ impl Fence {
         touch(&self.node).await.ok()?;
         // The status follows the answer, at the end of that iteration of the event loop.
         self.node.inspect(|_, _| ()).await.ok()?;
-        let status = self.node.handle.status.borrow();
+        let status = self.node.copy_status();
         // Otherwise the index could be that of a later leader.
         let fence = (Leadership::of(&status.log) == lead).then_some(status.applied)?;
         *last = Some((lead.epoch, fence));

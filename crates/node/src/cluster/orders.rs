@@ -372,7 +372,7 @@ impl Cluster {
         // Just after the founding, the catalog lacks hosts that the order may count on.
         let log = self.wait_for(None, Some(self.deadline()), |view| {
             let log = view.log.clone()?;
-            let voters = log.node.handle.status.borrow().configuration.voters();
+            let voters = log.node.configuration().voters();
             voters
                 .iter()
                 .all(|it| view.catalog.hosts.contains_key(it))

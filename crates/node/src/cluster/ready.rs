@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_cluster::CopyId;
+use quorate_cluster::{CopyId, Excuse};
 use quorate_core::NodeId;
 
 use super::typed::Typed;
@@ -12,12 +12,13 @@ use crate::readiness::Probed;
 use crate::runtime::background::in_task;
 
 /// Names of logs, with their copies if they are open.
-type Logs = Vec<(String, Option<Arc<dyn AnyNode>>)>;
+type Logs = Vec<(String, Option<Arc<dyn AnyNode>>, Excuse)>;
 
 impl Cluster {
     /// Checks that this host is back: its copies have their data and their votes, apply their
     /// commands, and one of them knows a leader.
     ///
+    /// A fault that all copies of a log share, such as a command that panics, leaves it ready.
     /// It says nothing about other hosts: ask [`Cluster::ok_to_stop`] before you stop one.
     ///
     /// # Errors
@@ -33,10 +34,10 @@ impl Cluster {
         // Checks take turns, and a paused caller must not keep its turn.
         let checked = in_task(async move {
             let mut probed = Vec::new();
-            for (name, node) in &logs {
+            for (name, node, _) in &logs {
                 probed.push((&name[..], node.as_deref().map(|node| node as &dyn Probed)));
             }
-            this.0.readiness.check(&probed).await
+            this.0.readiness.check(&probed, |place| logs[place].2).await
         });
         checked.await.map_err(|ended| ended.to_string())?
     }
@@ -59,16 +60,26 @@ fn counted_logs(driver: &Driver<Typed>, own: NodeId) -> Result<Logs, String> {
         // An older catalog may lack some of its logs.
         return Err("this host has not read the latest catalog yet".to_owned());
     }
-    view.applies(own)?;
+    let excuse = |id| {
+        let log = keeper.catalog().logs.get(&id);
+        log.map_or(Excuse::None, |log| {
+            keeper.excuse(CopyId::new(id, log.birth))
+        })
+    };
+    view.applies(own, |id| excuse(id) != Excuse::Any)?;
     let open = |id| driver.open.get(&id).map(|copy| Arc::clone(&copy.node));
-    let mut logs = vec![("the catalog".to_owned(), open(CopyId::CATALOG))];
+    let mut logs = vec![(
+        "the catalog".to_owned(),
+        open(CopyId::CATALOG),
+        Excuse::None,
+    )];
     for (id, log) in keeper.catalog().all_logs() {
         let node = open(CopyId::new(id, log.birth));
         // During a move, hosts vote before the catalog names them.
         let votes = |node: &Arc<dyn AnyNode>| node.state().configuration.votes(own);
         let is_voter = log.hosts.contains(&own) || node.as_ref().is_some_and(votes);
-        if is_voter && log.history.is_some() && !log.is_restoring {
-            logs.push((format!("log {:?}", log.name), node));
+        if is_voter && log.history.is_some() && !log.is_restoring && excuse(id) != Excuse::Any {
+            logs.push((format!("log {:?}", log.name), node, excuse(id)));
         }
     }
     Ok(logs)

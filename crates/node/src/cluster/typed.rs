@@ -138,7 +138,9 @@ impl Program for Typed {
     fn describe(copy: &Receiver, state: &mut LogState) {
         if let Receiver::Clients(.., Some(folders)) = copy {
             // A few short commands can fill a large database.
-            state.snapshot_bytes = state.snapshot_bytes.max(folders.bytes(state.applied));
+            let bytes = folders.bytes(state.applied);
+            state.snapshot_bytes = state.snapshot_bytes.max(bytes);
+            state.copy.bytes = state.copy.bytes.max(bytes);
         }
     }
 

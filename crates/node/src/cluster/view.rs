@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::{Catalog, CopyId, Health, Log, LogId, Standing};
+use quorate_cluster::{Catalog, CopyId, Health, Log, LogId, Standing, Trouble};
 use quorate_core::parts::SharedSort;
 use quorate_core::{ClusterId, NodeId, ReadLevel, RequestError};
 use quorate_host::HistoryId;
@@ -110,6 +110,15 @@ impl View {
             .serving
             .get(&CopyId::new(LogId::new(target.log), target.birth));
         copy.filter(|copy| copy.history == target.history.get())
+    }
+
+    /// Returns the reason for which all copies of a log have halted. They may have ended, too.
+    fn why_halted(&self, target: Target) -> Option<&str> {
+        let log = self.health.log_with_id(LogId::new(target.log))?;
+        match &log.shared_fault {
+            Some(Trouble::Halted { why, .. }) if !log.serves => Some(why),
+            _ => None,
+        }
     }
 
     /// Returns the hosts of a log, and the number of those with live copies. These come
@@ -291,12 +300,14 @@ impl Front {
         let Request { call, body, .. } = request;
         let mut call = self.with_read_level(target, call);
         let is_in_force = self.require_version(target, &mut call);
-        match self
-            .copy_for(target, call)
-            .ok_or(NO_ANSWER)?
-            .call(call, body)
-            .await
-        {
+        let Some(copy) = self.copy_for(target, call) else {
+            return match self.view.borrow().why_halted(target) {
+                Some(why) if call == Call::WhyHalted => Ok((0, why.to_owned().into())),
+                Some(_) => Err(RequestError::Stopped),
+                None => Err(NO_ANSWER),
+            };
+        };
+        match copy.call(call, body).await {
             // The copy has left this host, and the log goes on elsewhere.
             Err(RequestError::Stopped) if self.copy_for(target, call).is_none() => Err(NO_ANSWER),
             Err(RequestError::NOT_SWITCHED) if is_in_force => Err(RequestError::Overloaded {
@@ -327,10 +338,13 @@ impl Service for Front {
     }
 
     fn presence(&self, target: Target) -> Presence {
-        self.view
-            .borrow()
-            .copy(target)
-            .map_or(Presence::Absent, |copy| copy.presence)
+        let view = self.view.borrow();
+        match view.copy(target) {
+            Some(copy) => copy.presence,
+            // This host can tell the cause.
+            None if view.why_halted(target).is_some() => Presence::Behind,
+            None => Presence::Absent,
+        }
     }
 
     fn read_level(&self, target: Target) -> Option<ReadLevel> {

@@ -1,11 +1,9 @@
 //! Copies of logs on this host, whatever their state machines are.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use quorate_cluster::{LogState, Peer, Task};
 use quorate_core::{Encoding, ReadLevel, RequestError, SessionId, StateMachine};
-use quorate_host::HistoryId;
 use quorate_host::engine::Request as Call;
 
 use super::folders;
@@ -35,31 +33,9 @@ pub(crate) trait AnyNode: Probed {
 
 impl<S: StateMachine> AnyNode for Node<S> {
     fn state(&self) -> LogState {
-        let (status, history) = (self.handle.status.borrow().clone(), self.history());
-        let space = self.disk_space();
-        let mut state = LogState::new(status.log, status.configuration);
-        state.history = history.id.map(HistoryId::get);
-        let run = self.handle.run();
-        let is_restarting = run.is_restarting.load(Ordering::Relaxed);
-        state.is_returning =
-            self.state_comparison().returning || (is_restarting && !self.has_ended());
-        state.snapshot_bytes = status.snapshot.map_or(0, |it| it.bytes);
-        state.fetch = self.snapshot_fetch();
-        state.applied = status.applied;
-        state.version = self.handle.version.load(Ordering::Relaxed);
-        state.mode = *lock(&run.mode);
-        state.applying_for = run.applying.lasted();
-        let troubles = self.handle.storage.borrow().troubles;
-        state.snapshot_failure = troubles.snapshot;
-        state.state_failure = troubles.state;
-        state.lacks_room_to_fetch = troubles.lacks_room_to_fetch;
-        state.slows_writes_for = troubles.slows_writes_for;
-        state.outpaced = troubles.outpaced;
-        state.undecided_since = troubles.undecided_since;
-        state.sealing = troubles.sealing;
-        state.is_full = space.is_full || space.is_memory_full;
-        state.is_disk_full = space.is_full;
-        state.is_exhausted = space.is_full && space.is_exhausted;
+        let (copy, configuration) = self.describe();
+        let mut state = LogState::of(copy, configuration);
+        state.mode = *lock(&self.handle.run().mode);
         state
     }
 

@@ -275,15 +275,11 @@ impl<P: Program> Driver<P> {
     async fn wait(&mut self) -> Result<(), StopReason> {
         let (began, seen) = (Instant::now(), self.seen.0);
         let news = self.news.clone();
-        let status = self
-            .log
-            .as_ref()
-            .filter(|_| news.is_none())
-            .map(Node::status);
+        let log = self.log.clone();
         let changed = async {
-            match (news, status) {
+            match (news, log) {
                 (Some(mut news), _) => drop(news.changed().await),
-                (None, Some(mut status)) => drop(status.wait_for(|it| it.applied != seen).await),
+                (None, Some(log)) => drop(log.await_applied(|applied| applied != seen).await),
                 (None, None) => pending().await,
             }
         };
@@ -321,7 +317,7 @@ impl<P: Program> Driver<P> {
             self.seen.1 &= !news.borrow_and_update().has_changed();
         }
         if let Some(log) = &self.log {
-            let applied = log.handle.status.borrow().applied;
+            let applied = log.look(|copy| copy.applied);
             if self.seen != (applied, true) {
                 let look = timeout_at(until, log.inspect(|it, _| P::catalog(it)));
                 let catalog = look.await.ok().and_then(Result::ok);

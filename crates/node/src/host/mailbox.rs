@@ -102,7 +102,7 @@ impl Mailbox {
                 .follow(now, &mut first.told, &hosts.collect::<Vec<_>>());
         }
         first.links.sweep(now);
-        let configuration = Arc::clone(&log.handle.status.borrow().configuration);
+        let configuration = log.configuration();
         if !Arc::ptr_eq(&first.configuration, &configuration) {
             self.links
                 .follow(now, &mut first.learned, configuration.members());

@@ -37,7 +37,7 @@ impl<S: StateMachine> AnyLog for Node<S> {
     }
 
     fn has_changed_members(&self) -> bool {
-        self.status().borrow().log.configured > Position::ZERO
+        self.look(|copy| copy.log.configured) > Position::ZERO
     }
 
     fn ask_to_stop(&self) {
@@ -60,7 +60,7 @@ impl<S: StateMachine> AnyLog for Node<S> {
         Box::pin(async {
             let marked = marked.await.ok();
             if marked.is_none()
-                && self.status().borrow().journal.durability != quorate_core::Durability::Memory
+                && self.look(|copy| copy.journal.durability) != quorate_core::Durability::Memory
             {
                 self.stopped().await;
             }

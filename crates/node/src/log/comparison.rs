@@ -1,54 +1,36 @@
 //! Condition of this member's data, for the operator and for the handles of the member.
 
-use quorate_core::{
-    Participation, Position, Replica, ReplicatedLog, RequestError, SessionId, StateMachine,
-};
+use quorate_core::{Position, RequestError, SessionId, StateMachine};
+use quorate_host::engine::CopyStatus;
 use tokio::sync::oneshot;
 
 use crate::log::node::Node;
 use crate::log::request::Request;
 
-/// Condition of this member's data. The members' states are compared as [`StateMachine::digest_version`] says.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct StateComparison {
-    /// First log index at which this member's state differed from that of the majority. The member repairs it, and refuses clients
-    /// meanwhile.
-    pub differs_since: Option<Position>,
-    /// Log index at which the members' states differ, if no majority agrees on one.
-    pub disputed_since: Option<Position>,
-    /// `true` while this member has no vote, because it lost confirmed data and does not hold everything again.
-    pub returning: bool,
-}
-
-impl StateComparison {
-    pub(crate) fn of<L: ReplicatedLog, S: StateMachine>(replica: &Replica<L, S>) -> Self {
-        Self {
-            differs_since: replica.differs_since(),
-            disputed_since: replica.disputed_since(),
-            returning: replica.participation() == Participation::Excluded,
-        }
+/// Counts and logs how a record has changed from these former values.
+#[cold]
+pub(super) fn note_changes(
+    differed: Option<Position>,
+    disputed: Option<Position>,
+    copy: &mut CopyStatus,
+) {
+    copy.differences += u64::from(differed.is_none() && copy.differs_since.is_some());
+    match (differed, copy.differs_since) {
+        (None, Some(since)) => tracing::error!(
+            %since,
+            "the state of this member differs from that of the majority: the member rebuilds it and refuses clients \
+             meanwhile; check the memory of this host"
+        ),
+        (Some(_), None) => tracing::info!("the state agrees with that of the majority again"),
+        _ => {}
     }
-
-    /// Logs what has changed since `before`.
-    pub(crate) fn log_changes(self, before: Self) {
-        match (before.differs_since, self.differs_since) {
-            (None, Some(since)) => tracing::error!(
-                %since,
-                "the state of this member differs from that of the majority: the member rebuilds it and refuses clients \
-                 meanwhile; check the memory of this host"
-            ),
-            (Some(_), None) => tracing::info!("the state agrees with that of the majority again"),
-            _ => {}
-        }
-        match (before.disputed_since, self.disputed_since) {
-            (None, Some(since)) => tracing::error!(
-                %since,
-                "the members' states differ, and no majority agrees on one: compare `digest` in the status of all members"
-            ),
-            (Some(_), None) => tracing::info!("a majority agrees on the state again"),
-            _ => {}
-        }
+    match (disputed, copy.disputed_since) {
+        (None, Some(since)) => tracing::error!(
+            %since,
+            "the members' states differ, and no majority agrees on one: compare `digest` in the status of all members"
+        ),
+        (Some(_), None) => tracing::info!("a majority agrees on the state again"),
+        _ => {}
     }
 }
 

@@ -135,7 +135,7 @@ impl<S: StateMachine> Node<S> {
     }
 
     fn known_contact(&self, id: NodeId) -> Option<Contact> {
-        let is_own = id == self.handle.status.borrow().id;
+        let is_own = id == self.look(|copy| copy.id);
         let run = self.handle.run();
         let known = run.verifier.contacts.lock();
         let own = is_own.then_some(&known.own);

@@ -6,21 +6,20 @@ use std::task::Context;
 use quorate_core::{
     Configuration, Instant, Life, Mark, NodeId, Position, ReplicatedLog, StateMachine, StateNote,
 };
-use quorate_host::engine::{Accepting, End, Engine, EngineConfig, Inputs};
+use quorate_host::engine::{Accepting, CopyStatus, End, Engine, EngineConfig, Inputs};
 use quorate_host::{Admission, LoadedState, RecoveryError, Store, View};
 use quorate_journal::{Journal, SnapshotStore};
 use quorate_transport::Lane;
 
 use crate::error::StopReason;
-use crate::log::comparison::StateComparison;
 use crate::log::inputs::Queues;
-use crate::log::io::{LogIo, ReplicaStatus};
+use crate::log::io::LogIo;
 use crate::log::machines::Machines;
 use crate::log::outputs::Outputs;
 use crate::log::parts::LogParts;
 use crate::log::peer_inbox::{Inbox, PeerInboxReceiver, peer_inbox};
 use crate::log::request::Request;
-use crate::log::status::{StatusPublisher, Storage};
+use crate::log::status::{Published, StatusPublisher};
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::{clock, lane_limits};
 
@@ -43,7 +42,7 @@ pub(crate) trait AnyEngine<S: StateMachine>: Send {
     /// Returns `true` if messages wait. Otherwise the task is woken when one arrives.
     fn poll_messages(&mut self, accepting: Accepting, context: &Context<'_>) -> bool;
 
-    fn status(&self, io: &LogIo) -> ReplicaStatus;
+    fn first_status(&self, io: &LogIo) -> Published;
 
     /// Calls [`Engine::stop`].
     fn stop(&mut self, keeps_machine: bool);
@@ -88,7 +87,6 @@ pub(crate) struct Recovered<S: StateMachine> {
     pub(crate) inbox: Arc<dyn Inbox>,
     pub(crate) admission: Admission<AnyDisk>,
     pub(crate) view: View,
-    pub(crate) comparison: StateComparison,
     pub(crate) configuration: Configuration,
     /// `true` if that is from the log, and not from the config.
     pub(crate) is_configured: bool,
@@ -140,7 +138,6 @@ fn recover<L: ReplicatedLog + Send + 'static, S: StateMachine>(
         inbox,
         admission: member.admission,
         view: View::of(&replica),
-        comparison: StateComparison::of(&replica),
         configuration: replica.configuration().clone(),
         is_configured: replica.status().configured > Position::ZERO,
         journal: member.journal,
@@ -177,17 +174,21 @@ impl<L: ReplicatedLog + Send, S: StateMachine> TypedEngine<L, S> {
         io.follow_health(now, || replica.health(now));
         io.warn_of_short_timeout(|| replica.log().too_far());
         let version = replica.machine().version_in_use();
-        publisher.publish_version(version);
         publisher.publish_burst(replica.burst_bytes());
         io.require_version(version, replica.has_switched());
-        let mut status = io.status(&self.status(io));
-        io.after_turn(&status);
-        publisher.publish(&mut status);
-        publisher.publish_storage(&Storage {
-            space: replica.disk_space(now),
-            fetch: replica.snapshot_fetch(),
-            troubles: self.engine.troubles(),
+        publisher.publish(&mut |published| {
+            self.describe(io, published);
+            io.stages.note(&published.copy);
         });
+        io.after_turn(replica.snapshot());
+    }
+
+    fn describe(&self, io: &LogIo, published: &mut Published) {
+        io.describe(published);
+        let copy = &mut published.copy;
+        self.engine.describe(copy);
+        copy.journal = self.engine.journal(io);
+        copy.counters.messages_malformed = self.peers.malformed();
     }
 }
 
@@ -210,10 +211,10 @@ impl<L: ReplicatedLog + Send, S: StateMachine> AnyEngine<S> for TypedEngine<L, S
         let room = publisher.memory_room.get();
         engine.replica_mut().set_memory_room(room);
         let turned = engine.turn(accepting, inputs, outputs);
-        publisher.publish_comparison(StateComparison::of(engine.replica()));
         if let Err(end) = &turned
             && !matches!(end, End::Stopped)
         {
+            publisher.publish(&mut |published| self.describe(&outputs.io, published));
             return Err(outputs.io.on_end(end));
         }
         outputs.after_turn(engine.replica());
@@ -233,17 +234,13 @@ impl<L: ReplicatedLog + Send, S: StateMachine> AnyEngine<S> for TypedEngine<L, S
             || (accepting.entries && self.peers.poll_arrived(Lane::Bulk, context))
     }
 
-    fn status(&self, io: &LogIo) -> ReplicaStatus {
-        let replica = self.engine.replica();
-        ReplicaStatus {
-            log: replica.status(),
-            applied: replica.applied(),
-            snapshot: replica.snapshot(),
-            journal: self.engine.journal(io),
-            open: replica.open(),
-            backlog_bytes: replica.backlog_bytes(),
-            malformed: self.peers.malformed(),
-        }
+    fn first_status(&self, io: &LogIo) -> Published {
+        let mut first = Published {
+            copy: CopyStatus::new(self.engine.replica().status()),
+            configuration: Arc::clone(io.members.configuration()),
+        };
+        self.describe(io, &mut first);
+        first
     }
 
     fn stop(&mut self, keeps_machine: bool) {

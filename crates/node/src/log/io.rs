@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use quorate_core::{
     Clock, Health, Instant, Mark, Participation, Position, Report, SenderInfo, SnapshotMeta,
-    Status, TransferProgress, TransferReason,
+    TransferProgress, TransferReason,
 };
-use quorate_host::engine::{Accepting, End, Io, JournalStatus, Outgoing, Update};
+use quorate_host::engine::{Accepting, Counters, End, Io, Outgoing, Update};
 use quorate_host::{Pressure, Standing};
 use quorate_journal::JournalRecord;
 use quorate_transport::{Frame, Lane};
@@ -21,7 +21,7 @@ use crate::log::members::Members;
 use crate::log::orders::{OrderError, Orders};
 use crate::log::parts::{Addressing, Connections, Frames, RunIdentity, Writer};
 use crate::log::stages::Stages;
-use crate::log::status::{HealthStatus, Load, NodeStatus};
+use crate::log::status::Published;
 use crate::runtime::clock::Clocks;
 use crate::runtime::heartbeats::{Heartbeats, has_other_threads};
 use crate::runtime::memory::{Part, Share};
@@ -45,42 +45,20 @@ pub(crate) struct LogIo {
     /// Operators' requests without an outcome.
     pub(crate) orders: Orders,
     pub(crate) frames: Frames,
-    pub(crate) chunks_refused: u64,
+    pub(crate) counters: Counters,
     pub(crate) notes: Notes,
 }
 
-/// Counters of a run, and what it has logged.
+/// Measurements of a run, and what it has logged.
 #[derive(Default)]
 pub(crate) struct Notes {
-    messages_lost: u64,
-    /// Number of changes of replication mode.
-    link_changes: u64,
-    /// Health, and automatic leadership transfers.
-    health: HealthStatus,
+    health: Health,
     /// Time at which the health was measured.
     measured: Option<Instant>,
-    /// Number of applied entries that the current leader does not have.
-    entries_lost: u64,
-    /// Set if further ones were lost, whose number is unknown.
-    has_uncounted_losses: bool,
     /// Participation that was logged last.
     pub(crate) participation: Participation,
     has_warned_of_short_timeout: bool,
     has_forgotten_former_records: bool,
-}
-
-/// Part of a [`NodeStatus`] that the engine knows.
-#[derive(Clone, Copy)]
-pub(crate) struct ReplicaStatus {
-    pub(crate) log: Status,
-    pub(crate) applied: Position,
-    pub(crate) snapshot: Option<SnapshotMeta>,
-    pub(crate) journal: JournalStatus,
-    /// Result of [`Replica::open`](quorate_core::Replica::open).
-    pub(crate) open: (usize, u64, usize),
-    pub(crate) backlog_bytes: u64,
-    /// Number of messages that could not be decoded.
-    pub(crate) malformed: u64,
 }
 
 impl Io for LogIo {
@@ -124,7 +102,7 @@ impl Io for LogIo {
         };
         let (to, addressing) = (message.to, self.connections.addressing(message.to));
         if matches!(addressing, Addressing::Refused) {
-            self.notes.messages_lost += 1;
+            self.counters.messages_lost += 1;
             return;
         }
         // The peer may come back with another program, or without its data, before the frame is
@@ -149,7 +127,7 @@ impl Io for LogIo {
 
     fn flush(&mut self, now: Instant) {
         if !self.frames.is_empty() {
-            self.notes.messages_lost += self.connections.send(&mut self.frames) as u64;
+            self.counters.messages_lost += self.connections.send(&mut self.frames) as u64;
         }
         self.members.follow(now);
     }
@@ -182,7 +160,7 @@ impl Io for LogIo {
         match update {
             Update::Configured(configuration) => self.members.on_configured(configuration),
             Update::Link(event) => {
-                self.notes.link_changes += 1;
+                self.counters.link_changes += 1;
                 tracing::info!(link = %event, "link changed");
             }
             Update::Promotion(learner, answer) => {
@@ -196,8 +174,8 @@ impl Io for LogIo {
                     tracing::warn!(%to, reason = %why, answer = ?progress, "automatic leadership transfer");
                 }
                 if let TransferProgress::Done(_) = progress {
-                    self.notes.health.hand_overs += 1;
-                    self.notes.health.last = Some((to, why));
+                    self.counters.transfers += 1;
+                    self.counters.last_transfer = Some((to, why));
                 }
             }
             Update::Report(report) => self.on_report(report),
@@ -263,10 +241,8 @@ impl LogIo {
     fn on_report(&mut self, report: Report) {
         log_report(&report);
         if let Report::Lost { .. } = report {
-            match report.lost() {
-                Some(count) => self.notes.entries_lost += count,
-                None => self.notes.has_uncounted_losses = true,
-            }
+            let counts = self.counters.entries_lost.zip(report.lost());
+            self.counters.entries_lost = counts.map(|(former, lost)| former + lost);
         }
         self.orders.on_report(report);
     }
@@ -305,7 +281,7 @@ impl LogIo {
     pub(crate) fn follow_health(&mut self, now: Instant, measure: impl FnOnce() -> Health) {
         let is_due = |last| now.since(last) >= Duration::from_millis(10);
         if self.notes.measured.is_none_or(is_due) {
-            (self.notes.measured, self.notes.health.measured) = (Some(now), measure());
+            (self.notes.measured, self.notes.health) = (Some(now), measure());
         }
     }
 
@@ -328,8 +304,8 @@ impl LogIo {
         }
     }
 
-    /// Follows an iteration, given the status after it.
-    pub(crate) fn after_turn(&mut self, status: &NodeStatus) {
+    /// Follows an iteration, given the newest snapshot after it.
+    pub(crate) fn after_turn(&mut self, snapshot: Option<SnapshotMeta>) {
         if !self.notes.has_forgotten_former_records
             && !self.verifier.0.is_repaired.load(Ordering::Relaxed)
         {
@@ -338,36 +314,22 @@ impl LogIo {
                 .as_ref()
                 .inspect(|writer| writer.forget_former());
         }
-        self.orders.on_snapshot(status.snapshot);
-        self.stages.note(status);
+        self.orders.on_snapshot(snapshot);
     }
 
+    /// Brings the part of the record up to date that the engine does not know.
     #[inline]
-    pub(crate) fn status(&self, replica: &ReplicaStatus) -> NodeStatus {
-        let (notes, (commands_open, command_bytes_open, reads_open)) = (&self.notes, replica.open);
-        NodeStatus {
-            id: self.identity.id,
-            incarnation: self.identity.incarnation,
-            life: self.identity.life,
-            log: replica.log,
-            configuration: self.members.configuration(),
-            applied: replica.applied,
-            snapshot: replica.snapshot,
-            journal: replica.journal,
-            load: Load {
-                commands_open,
-                command_bytes_open,
-                reads_open,
-                backlog_bytes: replica.backlog_bytes,
-                parcels_lost: notes.messages_lost,
-                parcels_malformed: replica.malformed,
-                pieces_refused: self.chunks_refused,
-            },
-            leader_changes: 0,
-            link_changes: notes.link_changes,
-            health: notes.health,
-            entries_lost: (!notes.has_uncounted_losses).then_some(notes.entries_lost),
+    pub(crate) fn describe(&self, published: &mut Published) {
+        let configuration = self.members.configuration();
+        if !Arc::ptr_eq(&published.configuration, configuration) {
+            published.configuration = Arc::clone(configuration);
         }
+        let copy = &mut published.copy;
+        copy.id = self.identity.id;
+        copy.incarnation = self.identity.incarnation;
+        copy.life = self.identity.life;
+        copy.measured = self.notes.health;
+        copy.counters = self.counters;
     }
 }
 

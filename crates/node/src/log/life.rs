@@ -54,8 +54,7 @@ pub(crate) async fn open<S: StateMachine>(
     let first = Box::pin(supervisor.start(None)).await?;
     let (log, io) = (&supervisor.log, &first.started.outputs.io);
     let replica = &log.parts.config.replica;
-    let status = io.status(&first.started.engine.status(io));
-    let publisher = StatusPublisher::new(status, first.comparison);
+    let publisher = StatusPublisher::new(first.started.engine.first_status(io));
     let (clients, requests) = batch_queue(lane_limits::bytes(replica.budget.door));
     let (stop, stopping) = watermark(0);
     let (run, ended) = (
@@ -70,15 +69,12 @@ pub(crate) async fn open<S: StateMachine>(
         memory: log.parts.share(),
         status: publisher.status.subscribe(),
         leadership: publisher.leadership.subscribe(),
-        storage: publisher.storage.subscribe(),
+        watchers: Arc::downgrade(&publisher.watchers),
         burst_bytes: Arc::clone(&publisher.burst_bytes),
-        #[cfg(feature = "metrics")]
-        differences: Arc::clone(&publisher.differences),
         memory_room: publisher.memory_room.clone(),
         ended: ended.subscribe(),
         halted: log.halted.clone(),
         version: Arc::clone(&publisher.version),
-        comparison: publisher.comparison.subscribe(),
         refusal: RequestLimits {
             retry_after: replica.retry_after,
             request_timeout: replica.request_timeout,

@@ -38,8 +38,8 @@ impl Members {
     }
 
     /// Returns the configuration in force.
-    pub(crate) fn configuration(&self) -> Arc<Configuration> {
-        Arc::clone(&self.configuration)
+    pub(crate) const fn configuration(&self) -> &Arc<Configuration> {
+        &self.configuration
     }
 
     pub(crate) fn on_configured(&mut self, configuration: Configuration) {

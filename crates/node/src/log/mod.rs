@@ -7,7 +7,8 @@
 pub(crate) mod admin;
 pub(crate) mod admission;
 pub(crate) mod backup;
-pub(crate) mod comparison;
+mod comparison;
+pub(crate) mod compat;
 pub(crate) mod contacts;
 pub(crate) mod engine;
 pub(crate) mod feed_page;

@@ -19,13 +19,13 @@ use tokio::time::timeout;
 use crate::error::{LogFailure, StopReason};
 use crate::log::admission::Verifier;
 use crate::log::backup::Backup;
-use crate::log::comparison::StateComparison;
+use crate::log::compat::StatusWatchers;
 use crate::log::halted::HaltedAt;
 use crate::log::parts::Connections;
 use crate::log::request::{Applied, Digest, Request, WriteKind};
 use crate::log::retries::NO_ANSWER;
 use crate::log::session::{Session, SessionConfig};
-use crate::log::status::{Leadership, NodeStatus};
+use crate::log::status::{Leadership, Published};
 use crate::runtime::file_check::LastCheck;
 use crate::runtime::heartbeats::Applying;
 use crate::runtime::links::Links;
@@ -51,18 +51,15 @@ pub(crate) struct Handle<S: StateMachine> {
     pub(crate) run: watch::Receiver<Arc<Run>>,
     /// `None` if the log has its own budget.
     pub(crate) memory: Option<Arc<Share>>,
-    pub(crate) status: watch::Receiver<NodeStatus>,
+    pub(crate) status: watch::Receiver<Published>,
+    pub(crate) watchers: std::sync::Weak<StatusWatchers>,
     pub(crate) leadership: watch::Receiver<Leadership>,
-    pub(crate) storage: watch::Receiver<crate::log::status::Storage>,
     pub(crate) memory_room: crate::log::memory_room::MemoryRoom,
     pub(crate) ended: watch::Receiver<Option<(StopReason, LogFailure)>>,
     pub(crate) halted: HaltedAt,
     /// [`StateMachine::version_in_use`] after the last iteration of the event loop.
     pub(crate) version: Arc<AtomicU16>,
     pub(crate) burst_bytes: Arc<AtomicU64>,
-    pub(crate) comparison: watch::Receiver<StateComparison>,
-    #[cfg(feature = "metrics")]
-    pub(crate) differences: Arc<AtomicU64>,
     pub(crate) refusal: RequestLimits,
     #[cfg(feature = "metrics")]
     pub(crate) stages: Arc<crate::log::stages::StageTimes>,
@@ -494,17 +491,6 @@ impl<S: StateMachine> Node<S> {
         }
     }
 
-    /// Returns a channel with the member's status.
-    ///
-    /// Each iteration of the event loop that changes the status updates it. The last value remains after the member has
-    /// ended.
-    pub fn status(&self) -> watch::Receiver<NodeStatus> {
-        let mut status = self.handle.status.clone();
-        // Changes are not announced while nobody watches.
-        status.mark_changed();
-        status
-    }
-
     /// Returns a channel with the current leader. Changes within one iteration of the event loop appear as one.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.handle.leadership.clone()
@@ -587,11 +573,6 @@ impl<S: StateMachine> Node<S> {
     pub fn halted(&self) -> Option<Halted> {
         self.handle.halted.get()
     }
-
-    /// Returns the result of comparing this member's state with those of the others.
-    pub fn state_comparison(&self) -> StateComparison {
-        *self.handle.comparison.borrow()
-    }
 }
 
 impl<S: StateMachine> Clone for Node<S> {
@@ -605,7 +586,7 @@ impl<S: StateMachine> Clone for Node<S> {
 impl<S: StateMachine> fmt::Debug for Node<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Node")
-            .field("id", &self.handle.status.borrow().id)
+            .field("id", &self.look(|copy| copy.id))
             .field("address", &self.address())
             .finish_non_exhaustive()
     }

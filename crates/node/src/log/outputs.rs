@@ -192,7 +192,7 @@ impl<L: ReplicatedLog, S: StateMachine> Driver<L, S> for Outputs<S> {
     fn queue_snapshot_task(&mut self, task: SnapshotTask<S::Snapshot>) -> bool {
         let is_read = matches!(task, SnapshotTask::Read { .. });
         let is_queued = self.snapshots.push(task);
-        self.io.chunks_refused += u64::from(is_read && !is_queued);
+        self.io.counters.chunks_refused += u64::from(is_read && !is_queued);
         is_queued
     }
 }

@@ -1,25 +1,18 @@
 //! Facts of a copy for one scrape of the metrics.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use quorate_core::StateMachine;
+use quorate_host::engine::CopyStatus;
 use quorate_transport::LaneStatus;
 
-use crate::log::comparison::StateComparison;
 use crate::log::node::Node;
 use crate::log::request::PeerProgress;
 use crate::log::stages::StageTimes;
-use crate::log::status::{NodeStatus, Storage};
-use crate::runtime::file_check::FileCheck;
 
 /// Facts of a copy for one scrape of the metrics.
 pub(crate) struct Sample {
-    pub(crate) status: NodeStatus,
-    pub(crate) storage: Storage,
-    pub(crate) comparison: StateComparison,
-    pub(crate) differences: u64,
-    pub(crate) files: FileCheck,
+    pub(crate) status: CopyStatus,
     pub(crate) file_checks_failed: u64,
     pub(crate) stages: Arc<StageTimes>,
     /// Empty unless the copy leads, was asked for them, and has answered.
@@ -31,14 +24,8 @@ pub(crate) struct Sample {
 impl<S: StateMachine> Node<S> {
     /// Returns the facts that need no turn of the event loop, without the links.
     pub(crate) fn sample(&self) -> Sample {
-        let status = self.handle.status.borrow().clone();
-        let storage = *self.handle.storage.borrow();
         Sample {
-            status,
-            storage,
-            comparison: self.state_comparison(),
-            differences: self.handle.differences.load(Ordering::Relaxed),
-            files: self.file_check(),
+            status: self.copy_status(),
             file_checks_failed: self.handle.run().file_check.failures(),
             stages: Arc::clone(&self.handle.stages),
             peers: Vec::new(),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::log::status::NodeStatus;
+use quorate_host::engine::CopyStatus;
 
 /// Upper bound of the first bucket. Each further one is twice as large.
 const FIRST: Duration = Duration::from_micros(50);
@@ -124,11 +124,11 @@ impl Stages {
     }
 
     /// Notes the state after an iteration of the event loop.
-    pub(crate) fn note(&mut self, status: &NodeStatus) {
+    pub(crate) fn note(&mut self, status: &CopyStatus) {
         if !cfg!(feature = "metrics") {
             return;
         }
-        let NodeStatus { log, journal, .. } = status;
+        let CopyStatus { log, journal, .. } = status;
         let (times, now) = (&self.times, (self.begun, Instant::now()));
         let disk = (journal.written.0, journal.durable.0);
         self.disk.note(now, disk, &times.disk);

@@ -11,7 +11,6 @@ use tracing::Instrument;
 
 use crate::error::StartError;
 use crate::log::admission::{CloseOnDrop, Verifier};
-use crate::log::comparison::StateComparison;
 use crate::log::engine::{Program, Recovered};
 use crate::log::halted::HaltedAt;
 use crate::log::inputs::{Durable, News, RunQueues};
@@ -44,7 +43,6 @@ pub(crate) struct Log<S: StateMachine> {
 pub(crate) struct NewRun<S: StateMachine> {
     pub(crate) started: Started<S>,
     pub(crate) run: Run,
-    pub(crate) comparison: StateComparison,
 }
 
 /// Result of reading the files of a log.
@@ -121,11 +119,7 @@ impl<S: StateMachine> Log<S> {
             started.queues.durable = Some(Durable::new(files.durable));
             (started.checked, run.file_check) = (Some(files.checked), files.last_check);
         }
-        Ok(NewRun {
-            started,
-            run,
-            comparison: member.comparison,
-        })
+        Ok(NewRun { started, run })
     }
 
     /// Opens the files, and recovers the member. Blocks until everything is read.
@@ -171,7 +165,7 @@ impl<S: StateMachine> Log<S> {
             stages: Stages::new(Arc::clone(&self.times)),
             orders: Orders::default(),
             frames: Vec::new(),
-            chunks_refused: 0,
+            counters: quorate_host::engine::Counters::ZERO,
             notes: Notes::default(),
         }
     }

@@ -1,85 +1,16 @@
-//! Status that a member reports about itself.
+//! The way of a member's record from its event loop to those who read it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 
-use quorate_core::{
-    Configuration, DiskSpace, Epoch, Health, Incarnation, Life, NodeId, Position, RoleKind,
-    SnapshotFetch, SnapshotMeta, StateMachine, Status, TransferReason,
-};
-use quorate_host::engine::{JournalStatus, Troubles};
+use quorate_core::{Configuration, Epoch, NodeId, Position, RoleKind, StateMachine, Status};
+use quorate_host::engine::CopyStatus;
 use tokio::sync::watch;
 
-use crate::log::comparison::StateComparison;
+use crate::log::comparison;
+use crate::log::compat::StatusWatchers;
 use crate::log::memory_room::MemoryRoom;
 use crate::log::node::Node;
-
-/// Status of a member, as of the last iteration of its event loop.
-///
-/// Values that cost more than a copy have methods of their own: see [`Node::digest`](crate::Node::digest) and
-/// [`Node::links`](crate::Node::links).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeStatus {
-    /// Id of this member.
-    pub id: NodeId,
-    /// Disk id: drawn at random when the directory was created.
-    pub incarnation: Incarnation,
-    /// Start number of the process.
-    pub life: Life,
-    /// Status of the log.
-    pub log: Status,
-    /// Configuration in force. Its log index is [`Status::configured`].
-    ///
-    /// The leader knows the progress of each member: see [`Node::peers`](crate::Node::peers).
-    pub configuration: Arc<Configuration>,
-    /// Last log index applied to the state.
-    pub applied: Position,
-    /// Newest snapshot on this member's disk.
-    pub snapshot: Option<SnapshotMeta>,
-    /// Status of the journal.
-    pub journal: JournalStatus,
-    /// Pending work, and messages lost since the start.
-    pub load: Load,
-    /// Number of changes of role, epoch or leader since the start.
-    pub leader_changes: u64,
-    /// Number of changes of a link's replication mode since the start.
-    pub link_changes: u64,
-    /// Measured health, and automatic leadership transfers.
-    pub health: HealthStatus,
-    /// Number of entries that this member applied and then lost since the start, because a promoted leader did not have
-    /// them. `None` if some were lost and their number is unknown.
-    pub entries_lost: Option<u64>,
-}
-
-/// Health of a member as it measures itself, and its automatic leadership transfers.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HealthStatus {
-    /// Measured values.
-    pub measured: Health,
-    /// Number of times this member automatically transferred leadership since the start.
-    pub hand_overs: u64,
-    /// New leader and reason of the last automatic transfer.
-    pub last: Option<(NodeId, TransferReason)>,
-}
-
-/// Pending requests of a member, and messages lost since the start.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Load {
-    /// Number of client commands whose outcome is unknown.
-    pub commands_open: usize,
-    /// Size of these commands, in bytes.
-    pub command_bytes_open: u64,
-    /// Number of pending reads.
-    pub reads_open: usize,
-    /// Committed bytes that are not applied yet.
-    pub backlog_bytes: u64,
-    /// Messages dropped because there was no connection, or its send queue was full.
-    pub parcels_lost: u64,
-    /// Received messages that could not be decoded.
-    pub parcels_malformed: u64,
-    /// Snapshot chunks not read for other members, because too many reads were queued.
-    pub pieces_refused: u64,
-}
 
 /// Leadership, as seen by one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,12 +33,12 @@ impl Leadership {
     }
 }
 
-/// Parts of the status for which [`NodeStatus`] has no fields.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Storage {
-    pub(crate) space: DiskSpace,
-    pub(crate) fetch: Option<SnapshotFetch>,
-    pub(crate) troubles: Troubles,
+/// State of a member after the last iteration of its event loop.
+#[derive(Debug)]
+pub(crate) struct Published {
+    /// It lacks what [`Node::copy_status`] adds.
+    pub(crate) copy: CopyStatus,
+    pub(crate) configuration: Arc<Configuration>,
 }
 
 impl<S: StateMachine> Node<S> {
@@ -118,80 +49,76 @@ impl<S: StateMachine> Node<S> {
         self.handle.burst_bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns whether this member's disk is full, or those of too many members, and the same for [memory](Node::set_memory_room).
-    ///
-    /// A disk is full if no further segment fits, or if the log is half full and no snapshot fits. The
-    /// member then refuses commands that [add data](StateMachine::adds_data), and takes others until three
-    /// quarters of the segment are used, or the log is full. Use them to remove data,
-    /// then order two [snapshots](Node::snapshot) with a command between them, which replace the files.
-    pub fn disk_space(&self) -> DiskSpace {
-        self.handle.storage.borrow().space
+    /// Returns the record of this copy.
+    #[doc(hidden)]
+    pub fn copy_status(&self) -> CopyStatus {
+        self.describe().0
     }
 
-    /// Returns the progress of the snapshot that this member fetches, if there is one.
-    pub fn snapshot_fetch(&self) -> Option<SnapshotFetch> {
-        self.handle.storage.borrow().fetch
+    /// Returns the record, and the configuration of the same moment.
+    #[doc(hidden)]
+    pub fn describe(&self) -> (CopyStatus, Arc<Configuration>) {
+        let published = self.handle.status.borrow();
+        let mut copy = published.copy.clone();
+        let configuration = Arc::clone(&published.configuration);
+        drop(published);
+        let run = self.handle.run();
+        let files = run.file_check.result();
+        copy.history = Some(self.history());
+        copy.files_checked_at = files.completed;
+        copy.damaged_files = files.damaged.into_iter().map(|file| file.name).collect();
+        copy.halted = self.halted();
+        copy.has_ended = self.handle.ended.borrow().is_some();
+        copy.is_returning |= run.is_restarting.load(Ordering::Relaxed) && !copy.has_ended;
+        copy.applying_for = run.applying.lasted();
+        (copy, configuration)
     }
 
-    /// Returns the member for which this leader slows the writes down, so that it can catch up.
-    pub fn slows_writes_for(&self) -> Option<NodeId> {
-        self.handle.storage.borrow().troubles.slows_writes_for
+    /// Returns the configuration in force.
+    #[doc(hidden)]
+    pub fn configuration(&self) -> Arc<Configuration> {
+        Arc::clone(&self.handle.status.borrow().configuration)
+    }
+
+    /// Reads a fact of the engine, without a copy of the record.
+    #[doc(hidden)]
+    pub fn look<T>(&self, fact: impl FnOnce(&CopyStatus) -> T) -> T {
+        fact(&self.handle.status.borrow().copy)
+    }
+
+    /// Waits for an applied log index that `is_awaited`. Returns `None` if the member ends before.
+    #[doc(hidden)]
+    pub async fn await_applied(&self, is_awaited: impl Fn(Position) -> bool) -> Option<Position> {
+        let mut status = self.handle.status.clone();
+        let found = status.wait_for(|now| is_awaited(now.copy.applied)).await;
+        Some(found.ok()?.copy.applied)
     }
 }
 
-/// Publishes status and leadership to the handles of a log. It passes from one run to the next.
+/// Publishes record and leadership to the handles of a log. It passes from one run to the next.
 #[derive(Debug)]
 pub(crate) struct StatusPublisher {
-    pub(crate) status: watch::Sender<NodeStatus>,
+    /// Only another applied log index wakes its receivers.
+    pub(crate) status: watch::Sender<Published>,
+    pub(crate) watchers: Arc<StatusWatchers>,
     pub(crate) leadership: watch::Sender<Leadership>,
-    pub(crate) storage: watch::Sender<Storage>,
-    pub(crate) comparison: watch::Sender<StateComparison>,
-    /// Version of commands in use.
+    /// Version of commands in use. Each command reads it, and should take no lock for that.
     pub(crate) version: Arc<AtomicU16>,
     /// See [`Node::burst_bytes`].
     pub(crate) burst_bytes: Arc<AtomicU64>,
-    /// Number of times that the state was found to differ, in all runs.
-    pub(crate) differences: Arc<AtomicU64>,
     /// Goes the other way.
     pub(crate) memory_room: MemoryRoom,
-    leader_changes: u64,
-    /// Published values. Every iteration compares them, and the channels would take a lock for that.
-    last: (Leadership, Storage, StateComparison),
 }
 
 impl StatusPublisher {
-    pub(crate) fn new(status: NodeStatus, comparison: StateComparison) -> Self {
-        let leadership = Leadership::of(&status.log);
+    pub(crate) fn new(first: Published) -> Self {
         Self {
-            status: watch::Sender::new(status),
-            leadership: watch::Sender::new(leadership),
-            storage: watch::Sender::default(),
-            comparison: watch::Sender::new(comparison),
+            watchers: Arc::new(StatusWatchers::new(&first)),
+            leadership: watch::Sender::new(Leadership::of(&first.copy.log)),
+            status: watch::Sender::new(first),
             version: Arc::default(),
-            differences: Arc::default(),
             burst_bytes: Arc::default(),
             memory_room: MemoryRoom::default(),
-            leader_changes: 0,
-            last: (leadership, Storage::default(), comparison),
-        }
-    }
-
-    pub(crate) fn publish_storage(&mut self, storage: &Storage) {
-        if self.last.1 != *storage {
-            self.last.1 = *storage;
-            self.storage.send_replace(*storage);
-        }
-    }
-
-    /// Publishes and logs changes.
-    pub(crate) fn publish_comparison(&mut self, present: StateComparison) {
-        if present != self.last.2 {
-            let before = std::mem::replace(&mut self.last.2, present);
-            self.comparison.send_replace(present);
-            if present.differs_since.is_some() && before.differs_since.is_none() {
-                self.differences.fetch_add(1, Ordering::Relaxed);
-            }
-            present.log_changes(before);
         }
     }
 
@@ -199,25 +126,36 @@ impl StatusPublisher {
         self.burst_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    pub(crate) fn publish_version(&self, version: u16) {
-        self.version.store(version, Ordering::Relaxed);
-    }
-
-    /// Publishes `status`, and leaves the former one in its place. Watchers are woken only if it has changed.
-    pub(crate) fn publish(&mut self, status: &mut NodeStatus) {
-        let now = Leadership::of(&status.log);
-        let before = std::mem::replace(&mut self.last.0, now);
-        if before != now {
-            self.leader_changes += 1;
+    /// Lets `update` change the record in place, and tells of the changes.
+    pub(crate) fn publish(&self, update: &mut dyn FnMut(&mut Published)) {
+        let mut change = None;
+        self.status.send_if_modified(|published| {
+            let CopyStatus {
+                applied,
+                differs_since,
+                disputed_since,
+                ..
+            } = published.copy;
+            let before = Leadership::of(&published.copy.log);
+            update(published);
+            let copy = &mut published.copy;
+            self.version.store(copy.version, Ordering::Relaxed);
+            let now = Leadership::of(&copy.log);
+            if before != now {
+                copy.leader_changes += 1;
+                change = Some((before, now));
+            }
+            if (differs_since, disputed_since) != (copy.differs_since, copy.disputed_since) {
+                comparison::note_changes(differs_since, disputed_since, copy);
+            }
+            self.watchers.follow(published);
+            // The handle's own receiver never waits. A later clone sees the new value.
+            applied != published.copy.applied && self.status.receiver_count() > 1
+        });
+        if let Some((before, now)) = change {
             log_change(before, now);
             self.leadership.send_replace(now);
         }
-        status.leader_changes = self.leader_changes;
-        self.status.send_if_modified(|current| {
-            std::mem::swap(current, status);
-            // The handle's own receiver never waits. A clone that is made after this count sees the new value.
-            self.status.receiver_count() > 1 && current != status
-        });
     }
 }
 

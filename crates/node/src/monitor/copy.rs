@@ -4,6 +4,7 @@ use std::time::UNIX_EPOCH;
 
 use quorate_cluster::metrics::{Form, Metrics, Value};
 use quorate_core::{RoleKind, StateMachine};
+use quorate_host::engine::CopyStatus;
 use quorate_transport::LaneStatus;
 use tokio::time::timeout;
 
@@ -59,7 +60,7 @@ impl Sample {
         metrics.put("log_applied", help, status.applied.get());
         // Damage may be mended between two scrapes, and an alert needs the 0 before it.
         let help = "Times that the state of this member was found to differ";
-        metrics.put("state_differences_total", help, self.differences);
+        metrics.put("state_differences_total", help, status.differences);
         let help = "Checks that have found a damaged file";
         metrics.put("file_checks_failed_total", help, self.file_checks_failed);
     }
@@ -71,25 +72,25 @@ impl Sample {
                 metrics.put(name, help, value);
             }
         };
-        let storage = &self.storage;
+        let status = &self.status;
         let help =
             "1 while the state of this member differs from that of the majority, or there is none";
-        let differs = (self.comparison.differs_since).or(storage.troubles.undecided_since);
+        let differs = status.differs_since.or(status.undecided_since);
         put("state_differs", help, differs.is_some().into());
         let help = "1 while this member has no vote, because it lost confirmed data";
-        put("returning", help, self.comparison.returning.into());
+        put("returning", help, status.is_returning.into());
         let help = "1 if the disk is full";
-        put("disk_full", help, storage.space.is_full.into());
+        put("disk_full", help, status.is_disk_full.into());
         let help = "1 if the process has reached its memory limit";
-        put("memory_full", help, storage.space.is_memory_full.into());
+        put("memory_full", help, status.is_memory_full.into());
         let help = "Bytes that are missing of the snapshot that this member fetches";
-        let left = (storage.fetch).map_or(0, |fetch| fetch.snapshot.bytes - fetch.stored);
+        let left = (status.fetch).map_or(0, |fetch| fetch.snapshot.bytes - fetch.stored);
         put("snapshot_fetch_left_bytes", help, left);
         let help = "1 if this leader slows the writes down, so that a member can catch up";
-        let is_slowed = storage.troubles.slows_writes_for.is_some();
+        let is_slowed = status.slows_writes_for.is_some();
         put("writes_slowed", help, is_slowed.into());
         let help = "Files that were damaged at the last check, until the member has replaced them";
-        put("files_damaged", help, self.files.damaged.len() as u64);
+        put("files_damaged", help, status.damaged_files.len() as u64);
     }
 
     fn write_details(&self, metrics: &mut Metrics) {
@@ -100,20 +101,26 @@ impl Sample {
         metrics.put("epoch", "Term, or round of the ballot", log.epoch.round);
         metrics.put("log_last", "Last log index", log.last.get());
         metrics.put("log_bytes", "Bytes of the log in memory", log.bytes);
+        let help = "Size of the last snapshot, and of the entries that were applied since";
+        metrics.put("log_stored_bytes", help, status.bytes);
         let help = "Log index of the newest snapshot";
         let snapshot = status.snapshot.map_or(0, |meta| meta.position.get());
         metrics.put("snapshot_position", help, snapshot);
         let help = "Recent time of a durable write";
-        metrics.put("disk_seconds", help, status.health.measured.disk);
+        metrics.put("disk_seconds", help, status.measured.disk);
         let help = "Recent round trip to a quorum";
-        metrics.put("link_seconds", help, status.health.measured.link);
+        metrics.put("link_seconds", help, status.measured.link);
         let help = "Automatic leadership transfers";
-        metrics.put("leadership_transfers_total", help, status.health.hand_overs);
+        metrics.put(
+            "leadership_transfers_total",
+            help,
+            status.counters.transfers,
+        );
         let help = "Messages that were dropped";
-        metrics.put("messages_lost_total", help, status.load.parcels_lost);
+        metrics.put("messages_lost_total", help, status.counters.messages_lost);
         let help = "Time of the last complete check of all files, in seconds since 1970; \
                     0 if there was none yet";
-        let checked = self.files.completed.unwrap_or(UNIX_EPOCH);
+        let checked = status.files_checked_at.unwrap_or(UNIX_EPOCH);
         let checked = checked.duration_since(UNIX_EPOCH).unwrap_or_default();
         metrics.put("files_checked_timestamp_seconds", help, checked.as_secs());
     }
@@ -136,20 +143,18 @@ impl Sample {
 
 /// Adds the sums of the queues of these copies.
 pub(super) fn write_queues(metrics: &mut Metrics, copies: &[&Sample]) {
-    let mut put = |name, help, value: fn(&crate::NodeStatus) -> u64| {
+    let mut put = |name, help, value: fn(&CopyStatus) -> u64| {
         let sum: u64 = copies.iter().map(|copy| value(&copy.status)).sum();
         metrics.put(name, help, sum);
     };
     let help = "Client commands in progress";
-    put("commands_open", help, |copy| copy.load.commands_open as u64);
+    put("commands_open", help, |copy| copy.commands_open as u64);
     let help = "Size of the client commands in progress";
-    put("command_bytes_open", help, |copy| {
-        copy.load.command_bytes_open
-    });
+    put("command_bytes_open", help, |copy| copy.command_bytes_open);
     let help = "Reads in progress";
-    put("reads_open", help, |copy| copy.load.reads_open as u64);
+    put("reads_open", help, |copy| copy.reads_open as u64);
     let help = "Committed bytes to be applied";
-    put("backlog_bytes", help, |copy| copy.load.backlog_bytes);
+    put("backlog_bytes", help, |copy| copy.backlog_bytes);
     let help = "Bytes that wait for the disk";
     put("journal_queue_bytes", help, |copy| {
         copy.journal.bytes_under_way

@@ -127,7 +127,9 @@ impl<S: StateMachine> MemberProbes<S> {
         for (name, node) in &logs {
             probed.push((name, node.as_ref().map(|node| node as &dyn Probed)));
         }
-        self.readiness.check(&probed).await?;
+        self.readiness
+            .check(&probed, |_| quorate_cluster::Excuse::None)
+            .await?;
         // The first list may be from a state that had not caught up.
         let is_checked = |name: &String| logs.iter().any(|(other, _)| other == name);
         match list().await?.iter().find(|(name, _)| !is_checked(name)) {

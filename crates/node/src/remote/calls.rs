@@ -116,6 +116,10 @@ impl<S: StateMachine> Calls<S> {
             }
             Call::Apply { .. } => unreachable!("`call` takes commands"),
             Call::Read { level, after } => self.read(level.after(after), body).await,
+            Call::WhyHalted => {
+                let why = node.halted().map(|halted| halted.to_string());
+                Ok((0, why.unwrap_or_default().into()))
+            }
             Call::IsRunning => Ok((self.queries.is_running(&body).into(), Bytes::new())),
             // Boxed, so that the future of a read stays small.
             Call::State { level, after } => Box::pin(self.state(level.after(after))).await,

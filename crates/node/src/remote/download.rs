@@ -1,6 +1,7 @@
 //! The client's end of an [export](super::export).
 
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 use quorate_core::{Position, ReadOptions, RequestError};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
@@ -65,7 +66,7 @@ impl Members {
             download.position = Position(position);
             Ok(download)
         });
-        opened.await.map_err(|error| self.explain(error))
+        opened.or_else(|error| self.fail(error)).await
     }
 }
 

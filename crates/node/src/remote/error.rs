@@ -59,6 +59,10 @@ pub enum ClientError {
         /// Type or kind that the client has named.
         asked: String,
     },
+    /// The state machine of the log cannot apply an earlier command, for this reason. The request
+    /// had no effect.
+    #[error("the log has halted: {0}. Restart its hosts with a program that applies this command")]
+    Halted(String),
 }
 
 impl ClientError {
@@ -69,6 +73,7 @@ impl ClientError {
             Self::Unreachable(_) | Self::TimedOut => ErrorKind::Unavailable,
             Self::Encoding(_) | Self::Answer(_) => ErrorKind::Encoding,
             Self::NotFound(_) | Self::Gone | Self::OtherHistory { .. } => ErrorKind::NotFound,
+            Self::Halted(_) => ErrorKind::Stopped,
             Self::OtherMachine { .. } => ErrorKind::Refused,
         }
     }

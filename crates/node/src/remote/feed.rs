@@ -426,19 +426,9 @@ impl<S: StateMachine> Node<S> {
 
     /// Waits until the entry at `position` is applied. Returns the last log index that is.
     pub(super) async fn until_applied(&self, position: Position) -> Result<Position, RequestError> {
-        let mut status = self.status();
-        let applied = async {
-            Some(
-                status
-                    .wait_for(|now| now.applied >= position)
-                    .await
-                    .ok()?
-                    .applied,
-            )
-        };
         let applied = tokio::select! {
             biased;
-            applied = applied => applied,
+            applied = self.await_applied(|applied| applied >= position) => applied,
             _ = self.until_halted() => None,
         };
         applied.ok_or(RequestError::Stopped)

@@ -78,7 +78,7 @@ impl Members {
 
     pub(super) fn apply(&self, version: u16, command: Bytes) -> Pending<'_, Applied<Bytes>> {
         let applied = self.retrying.apply(version, command);
-        Box::pin(applied.map_err(|error| self.explain(error)))
+        Box::pin(applied.or_else(|error| self.fail(error)))
     }
 
     pub(super) fn read(&self, options: ReadOptions, query: Bytes) -> Pending<'_, Applied<Bytes>> {
@@ -132,7 +132,7 @@ impl Members {
             let position = Position(position);
             Ok((Applied { position, reply }, began.elapsed()))
         });
-        answer.await.map_err(|error| self.explain(error))
+        answer.or_else(|error| self.fail(error)).await
     }
 
     /// Closes the session, unless a cluster has given it to others, too.
@@ -165,7 +165,7 @@ impl Members {
         let answer = self
             .retrying
             .read(patience, |member| member.call(call, body.clone()));
-        let (position, reply) = answer.await.map_err(|error| self.explain(error))?;
+        let (position, reply) = answer.or_else(|error| self.fail(error)).await?;
         let position = Position(position);
         Ok(Applied { position, reply })
     }
@@ -245,8 +245,36 @@ impl Members {
         read_page(answer.position, &answer.reply)
     }
 
+    /// Ends a request with `error`, or with the cause if the members have halted.
+    pub(super) fn fail<T>(&self, error: RequestError) -> Pending<'_, T> {
+        Box::pin(async move {
+            let error = self.explain(error);
+            if error != RequestError::Stopped.into() {
+                return Err(error);
+            }
+            let asked = tokio::time::timeout(self.retrying.config().patience, self.why_halted());
+            Err(asked
+                .await
+                .ok()
+                .flatten()
+                .map_or(error, ClientError::Halted))
+        })
+    }
+
+    /// Asks all members, because one may have been stopped, or run a program without this call.
+    async fn why_halted(&self) -> Option<String> {
+        for member in self.retrying.members().iter().filter_map(Member::fixed) {
+            if let Ok((_, why)) = member.call(Call::WhyHalted, Bytes::new()).await
+                && !why.is_empty()
+            {
+                return Some(String::from_utf8_lossy(&why).into_owned());
+            }
+        }
+        None
+    }
+
     /// Adds the reasons to an error that comes from failed connections.
-    pub(super) fn explain(&self, error: RequestError) -> ClientError {
+    fn explain(&self, error: RequestError) -> ClientError {
         let members = self.retrying.members();
         if self.route().is_some_and(|route| route.is_gone()) && error != RequestError::Unknown {
             return ClientError::Gone;

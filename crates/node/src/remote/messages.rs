@@ -70,6 +70,9 @@ pub(crate) enum Call {
     /// A [`Call::Read`] at the level of the log's policy. A host whose catalog may be outdated
     /// refuses it as undecodable, as older programs do.
     Query { after: Position },
+    /// The answer is zero and the reason for which the state machine has halted, which is empty if it
+    /// has not. [`RequestError`] has no room for that.
+    WhyHalted,
 }
 
 /// One history of one log of a cluster.

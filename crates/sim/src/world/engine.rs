@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use quorate_cluster::{LogState, Peer};
+use quorate_cluster::Peer;
 use quorate_core::{
     AppliedCommands, Batch, BatchKind, Clock, Configuration, DecodeError, Decoders, Effect, Epoch,
     Instant, Mark, NodeId, Participation, Position, Replica, ReplicaConfig, ReplicaMessage,
@@ -12,7 +12,8 @@ use quorate_core::{
     StoredCommands, Ticket, encode,
 };
 use quorate_host::engine::{
-    Answer, Driver, End, Engine, EngineConfig, Inputs, Io, Notice, Request, SnapshotTask,
+    Answer, CopyStatus, Driver, End, Engine, EngineConfig, Inputs, Io, Notice, Request,
+    SnapshotTask,
 };
 use quorate_host::{Admission, LoadedState, Pressure, RecoveryError, Store, View};
 use quorate_journal::{Journal, SnapshotStore};
@@ -147,8 +148,8 @@ pub(super) trait AnyEngine {
     fn matched(&self, follower: NodeId) -> Position;
     /// Returns the uncommitted batches of commands that this member has proposed in its epoch.
     fn own_batches(&self) -> Vec<Batch>;
-    /// Adds its snapshots to the state for a keeper, and its peers if the time is given.
-    fn describe(&self, state: &mut LogState, now: Option<Instant>);
+    fn describe(&self, copy: &mut CopyStatus);
+    fn peers(&self, now: Instant) -> Vec<Peer>;
 }
 
 impl<P: Protocol> LogType for P {
@@ -385,28 +386,15 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
         batches
     }
 
-    fn describe(&self, state: &mut LogState, now: Option<Instant>) {
-        let replica = self.engine.replica();
-        state.snapshot_bytes = replica.snapshot().map_or(0, |it| it.bytes);
-        state.fetch = replica.snapshot_fetch();
-        state.applied = replica.applied();
-        let troubles = self.engine.troubles();
-        state.snapshot_failure = troubles.snapshot;
-        state.state_failure = troubles.state;
-        state.lacks_room_to_fetch = troubles.lacks_room_to_fetch;
-        state.slows_writes_for = troubles.slows_writes_for;
-        state.outpaced = troubles.outpaced;
-        state.undecided_since = troubles.undecided_since;
-        state.sealing = troubles.sealing;
-        let space = replica.disk_space(Instant::ZERO);
-        state.is_disk_full = space.is_full;
-        state.is_exhausted = space.is_full && space.is_exhausted;
-        if let Some(now) = now {
-            let peers = replica.peers().into_iter();
-            state.peers = peers
-                .map(|it| Peer::new(it.id, it.matched, now.since(it.heard)))
-                .collect();
-        }
+    fn describe(&self, copy: &mut CopyStatus) {
+        self.engine.describe(copy);
+    }
+
+    fn peers(&self, now: Instant) -> Vec<Peer> {
+        let peers = self.engine.replica().peers().into_iter();
+        peers
+            .map(|peer| Peer::new(peer.id, peer.matched, now.since(peer.heard)))
+            .collect()
     }
 }
 

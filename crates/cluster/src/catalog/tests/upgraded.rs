@@ -116,7 +116,8 @@ fn log_of_version_1_keeps_its_single_copy_and_gets_a_note() {
     assert_eq!(catalog.copies_after(Order::Upgrade), 1);
     let note = catalog
         .note_on_single_copies()
-        .expect("there are hosts for more");
+        .expect("there are hosts for more")
+        .what();
     assert!(note.starts_with("log \"n\" has only one copy"), "{note}");
     catalog.accept([Order::Copies(LOG, 3)]);
     assert_eq!(catalog.note_on_single_copies(), None);

@@ -170,6 +170,11 @@ impl Snapshots {
         (self.lacks_state, self.recent.sizes)
     }
 
+    /// Returns the size of the last complete snapshot and of all entries that were applied since.
+    pub(crate) const fn stored_bytes(&self) -> u64 {
+        self.recent.sizes.complete + self.recent.sizes.entries + self.since
+    }
+
     /// Returns the bytes that were applied since the last snapshot was begun.
     pub(crate) const fn applied_since(&self) -> u64 {
         self.since

@@ -96,7 +96,7 @@ async fn list<M: Member>(router: &Router<M>, verb: &[u8]) -> Answer {
         b"shards" => {
             let mut hosts: Vec<_> = map.hosts.keys().copied().collect();
             if hosts.is_empty() {
-                let members = router.first.member.status().await.node.configuration;
+                let members = router.first.member.status().await.configuration;
                 hosts.extend(members.members().iter().map(|member| member.id));
             }
             listing::shards(&map.catalog, &hosts)
@@ -134,7 +134,7 @@ impl Basis {
         router.can_shard()?;
         let mut known = orders.read(ReadLevel::Linearizable).await?;
         let (exists, status) = (known.is_some(), router.first.member.status().await);
-        let (members, links) = (Arc::clone(&status.node.configuration), status.links());
+        let (members, links) = (Arc::clone(&status.configuration), status.links());
         let is_new = known.as_ref().is_none_or(|it| it.placement.is_inherited);
         let goals = router.keeping.goals.get().filter(|_| is_new);
         let take_over = goals.map(|it| it.take_over(&members));

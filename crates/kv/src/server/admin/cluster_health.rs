@@ -1,13 +1,12 @@
 //! Health of a cluster with a catalog: that of its logs, and what only the server knows.
 
-use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{Goal, Health, HostState, LogHealth, LogId, Standing};
+use quorate_cluster::{Cause, Finding, Goal, Health, HostState, Level, LogHealth, LogId, Subject};
 
-use super::status::{Fields, joined};
-use crate::catalog::{ClusterCatalog, ShardId};
+use super::status::Fields;
+use crate::catalog::ClusterCatalog;
 use crate::reconciler::{Goals, Need, failures};
 use crate::server::shard::Shard;
 use crate::server::shard::router::Router;
@@ -16,128 +15,53 @@ use crate::server::support::lock;
 /// Time from which on frozen slots are a problem. A copy takes some commits.
 const FROZEN_MAX: Duration = Duration::from_secs(2);
 
-/// Goal that is not met, or something else that an operator should know.
-struct Finding {
-    about: String,
-    goal: String,
-    /// `false` if the cluster is well all the same.
-    is_problem: bool,
-    why: String,
-    /// Further fields, which `quorate-kv status` prints in the row of a shard.
-    summary: Fields,
-}
-
 /// Health of a cluster, as this host sees it.
-pub(crate) struct ClusterHealth {
-    logs: Health,
-    /// Findings that the health of the logs does not have.
-    more: Vec<Finding>,
-}
-
-impl Finding {
-    fn new(about: impl Display, goal: impl Display, is_problem: bool, why: impl Display) -> Self {
-        let [about, goal, why] = [about.to_string(), goal.to_string(), why.to_string()];
-        Self {
-            about,
-            goal,
-            is_problem,
-            why,
-            summary: Fields::new(),
-        }
-    }
-}
+pub(crate) struct ClusterHealth(Health);
 
 impl ClusterHealth {
-    /// Reads the keeper's view. Returns `None` if this host has no keeper.
+    /// Reads the keeper's view, and adds the server's findings. `None` if this host has no keeper.
     pub(crate) fn of<M: Shard>(router: &Router<M>) -> Option<Self> {
-        let (keeping, own) = (&router.keeping, router.maps.borrow().own);
+        let (keeping, host) = (&router.keeping, router.maps.borrow().own);
         keeping.questions.get()?;
         let known = keeping.catalog();
-        let logs = lock(&router.view.of_keeper).clone().unwrap_or_default();
-        let logs = Arc::unwrap_or_clone(logs);
-        let mut this = Self {
-            logs,
-            more: Vec::new(),
+        let health = lock(&router.view.of_keeper).clone().unwrap_or_default();
+        let mut health = Arc::unwrap_or_clone(health);
+        let mut more = match known.zip(keeping.goals.get()) {
+            Some((known, _)) if known.placement.is_inherited => vec![Finding::of_server(
+                Subject::Cluster,
+                Cause::InheritedCatalog,
+                Level::Note,
+            )],
+            Some((known, goals)) => of_shards(&known, goals, &health)
+                .chain(of_hosts(&known, &health))
+                .collect(),
+            None => Vec::new(),
         };
-        match known.zip(keeping.goals.get()) {
-            Some((known, _)) if known.placement.is_inherited => {
-                let why = "nothing moves until all members are updated: drain those that are dead";
-                this.more
-                    .push(Finding::new("catalog", "version", false, why));
-            }
-            Some((known, goals)) => this.add_goals(&known, goals),
-            None => {}
-        }
         for (id, slots) in keeping.frozen(FROZEN_MAX) {
-            let why = format!(
-                "the slots {slots} are frozen on host {own}, until the catalog ends their copy"
-            );
-            this.more.push(Finding::new(
-                format_args!("shard {id}"),
-                "service",
-                true,
-                why,
-            ));
-        }
-        for (number, why) in &*lock(&keeping.taken_ports) {
-            let why = format!(
-                "host {own} cannot listen at its {why}: free that, or choose another PORT-OFFSET"
-            );
-            this.more.push(Finding::new(
-                format_args!("database {number}"),
-                "port",
-                true,
-                why,
-            ));
-        }
-        Some(this)
-    }
-
-    fn add_goals(&mut self, known: &ClusterCatalog, goals: &Goals) {
-        for (id, need) in goals.needs(known, &self.logs) {
-            let failure = failures(&known.catalog, id).next();
-            let why = failure.map_or(need.to_string(), |why| {
-                format!("{need}. The last copy was undone: {why}")
-            });
-            let goal = match need {
-                Need::Drain => "drain",
-                Need::Policy(_) => "policy",
-                Need::Spread | Need::Split => "split",
+            let cause = Cause::FrozenSlots {
+                host,
+                slots: slots.to_string(),
             };
-            let is_problem = failure.is_some() || need == Need::Drain;
-            self.more.push(Finding::new(
-                format_args!("shard {id}"),
-                goal,
-                is_problem,
-                why,
+            more.push(Finding::of_server(
+                Subject::Log(id.into()),
+                cause,
+                Level::Down,
             ));
         }
-        for host in &self.logs.hosts {
-            let (id, about) = (host.id, format!("host {}", host.id));
-            let is_empty =
-                known.catalog.logs_of(id).is_empty() && !self.logs.catalog.hosts.contains(&id);
-            let is_active = host.state == HostState::Active;
-            let (goal, why) = match (is_empty, host.is_heard) {
-                (true, false) if known.placement.is_managed => (
-                    "gone",
-                    format!(
-                        "it is silent and holds nothing: start it, or order QUORATE REMOVE {id}"
-                    ),
-                ),
-                _ if is_active => continue,
-                (true, _) => (
-                    "drain",
-                    format!(
-                        "it is drained and empty: order QUORATE REMOVE {id}, or DRAIN {id} OFF"
-                    ),
-                ),
-                (false, _) => (
-                    "drain",
-                    format!("it is {}, and still has copies or a vote", host.state),
-                ),
+        for (database, why) in lock(&keeping.taken_ports).clone() {
+            let cause = Cause::PortTaken {
+                host,
+                database,
+                why,
             };
-            self.more.push(Finding::new(about, goal, false, why));
+            more.push(Finding::of_server(
+                Subject::Host(host),
+                cause,
+                Level::Degraded,
+            ));
         }
+        health.add(more);
+        Some(Self(health))
     }
 
     /// Returns the rows of `QUORATE HEALTH`. There are none if all goals are met.
@@ -145,96 +69,137 @@ impl ClusterHealth {
         let Health {
             catalog,
             logs,
-            problems,
-            notes,
+            findings,
             ..
-        } = self.logs;
-        let problems = problems
+        } = self.0;
+        let goals = [catalog]
             .into_iter()
-            .map(|why| Finding::new("cluster", "hosts", true, why));
-        let logs = [catalog].into_iter().chain(logs).flat_map(of_log);
-        let notes = notes
-            .into_iter()
-            .map(|why| Finding::new("cluster", "advice", false, why));
-        problems
             .chain(logs)
-            .chain(self.more)
-            .chain(notes)
-            .map(|it| {
-                let level = if it.is_problem { "problem" } else { "note" };
-                let mut row = vec![
-                    ("about", it.about),
-                    ("goal", it.goal),
-                    ("level", level.to_owned()),
-                    ("why", it.why),
-                ];
-                row.extend(it.summary);
-                row
-            })
+            .flat_map(|log| rows_of_goals(&log));
+        let others = findings
+            .into_iter()
+            .filter(|finding| finding.goal.is_none());
+        goals.chain(others.map(|finding| {
+            let (about, goal) = heading(&finding);
+            row(about, goal, finding.level, finding.to_string())
+        }))
     }
 
     /// Returns the view with the server's own findings. `None` while the catalog is that of an older
     /// program.
     pub(crate) fn merged(self) -> Option<Health> {
-        let mut health = self.logs;
-        for finding in self.more {
-            let list = if finding.is_problem {
-                &mut health.problems
-            } else {
-                &mut health.notes
-            };
-            list.push(format!("{}: {}", finding.about, finding.why));
-        }
-        (health.catalog.wanted_copies > 0).then_some(health)
+        Some(self.0).filter(|health| health.catalog.wanted_copies > 0)
     }
 }
 
-/// Returns the view's verdict on a log that takes no writes, with the next step in the server's terms.
-fn summary(log: &LogHealth) -> Fields {
-    let id = ShardId::from(log.id);
-    let is_shard = log.id != LogId::CATALOG;
-    let copies = log.hosts.iter().filter_map(|host| log.copy_on(*host));
-    let silent = copies.filter(|copy| copy.standing == Standing::Silent);
-    let silent: Vec<_> = silent.map(|copy| copy.host).collect();
-    let start = format!("start hosts {}", joined(&silent));
-    let is_lost = log.has_lost_quorum && is_shard;
-    let next_step = if is_lost {
-        format!(
-            "too many hosts lack its data. If that stays so, save the rest with quorate-kv \
-             recover, then use restore --replace-shard {id}"
+fn of_shards(
+    known: &ClusterCatalog,
+    goals: &Goals,
+    health: &Health,
+) -> impl Iterator<Item = Finding> {
+    goals.needs(known, health).into_iter().map(|(id, need)| {
+        let undone = failures(&known.catalog, id).next().map(ToString::to_string);
+        let level = if undone.is_some() || need == Need::Drain {
+            Level::Degraded
+        } else {
+            Level::Note
+        };
+        let goal = match need {
+            Need::Drain => "drain",
+            Need::Policy(_) => "policy",
+            Need::Spread | Need::Split => "split",
+        };
+        let need = need.to_string();
+        Finding::of_server(
+            Subject::Log(id.into()),
+            Cause::ShardNeed { goal, need, undone },
+            level,
         )
-    } else if silent.is_empty() {
-        "see its goals below".to_owned()
-    } else if silent.len() == log.hosts.len() && is_shard {
-        format!("{start}, or lose its keys with QUORATE SHARD {id} GIVE-UP")
-    } else {
-        start
-    };
-    let health = if is_lost {
-        "no quorum"
-    } else {
-        "does not serve"
-    };
-    vec![("health", health.to_owned()), ("next_step", next_step)]
+    })
 }
 
-fn of_log(mut log: LogHealth) -> impl Iterator<Item = Finding> {
-    let about = match log.id {
-        LogId::CATALOG => "catalog".to_owned(),
-        id => format!("shard {}", ShardId::from(id)),
+fn of_hosts(known: &ClusterCatalog, health: &Health) -> impl Iterator<Item = Finding> {
+    health.hosts.iter().filter_map(|host| {
+        let id = host.id;
+        let is_empty = known.catalog.logs_of(id).is_empty() && !health.catalog.hosts.contains(&id);
+        let cause = match host.state {
+            _ if is_empty && !host.is_heard && known.placement.is_managed => Cause::HostGone(id),
+            HostState::Active => return None,
+            _ if is_empty => Cause::HostEmptied(id),
+            state => Cause::HostEmptying {
+                host: id,
+                is_leaving: state == HostState::Leaving,
+            },
+        };
+        Some(Finding::of_server(Subject::Host(id), cause, Level::Note))
+    })
+}
+
+fn row(about: String, goal: &str, level: Level, why: String) -> Fields {
+    let level = if level == Level::Note {
+        "note"
+    } else {
+        "problem"
     };
-    std::mem::take(&mut log.unmet)
-        .into_iter()
-        .map(move |unmet| {
-            let is_problem = match unmet.goal {
-                Goal::Leader | Goal::Balance => false,
-                Goal::Hosts | Goal::Zones => !log.is_changing,
-                _ => true,
+    vec![
+        ("about", about),
+        ("goal", goal.to_owned()),
+        ("level", level.to_owned()),
+        ("why", why),
+    ]
+}
+
+fn title(log: LogId) -> String {
+    match log {
+        LogId::CATALOG => "catalog".to_owned(),
+        shard => format!("shard {shard}"),
+    }
+}
+
+/// Returns the fields `about` and `goal` for a finding that no goal of a log shows.
+fn heading(finding: &Finding) -> (String, &'static str) {
+    match (&finding.cause, finding.about.log()) {
+        (Cause::InheritedCatalog, _) => ("catalog".to_owned(), "version"),
+        (Cause::PortTaken { database, .. }, _) => (format!("database {database}"), "port"),
+        (Cause::HostGone(host), _) => (format!("host {host}"), "gone"),
+        (Cause::HostEmptied(host) | Cause::HostEmptying { host, .. }, _) => {
+            (format!("host {host}"), "drain")
+        }
+        (Cause::FrozenSlots { .. }, Some(shard)) => (format!("shard {shard}"), "service"),
+        (Cause::ShardNeed { goal, .. }, Some(shard)) => (format!("shard {shard}"), goal),
+        (_, Some(log)) => (title(log), "copies"),
+        _ if finding.level == Level::Note => ("cluster".to_owned(), "advice"),
+        _ => ("cluster".to_owned(), "hosts"),
+    }
+}
+
+/// Returns a row for each goal that a log misses. That of its service also has the fields which
+/// `quorate-kv status` prints in the row of the shard.
+fn rows_of_goals(log: &LogHealth) -> Vec<Fields> {
+    let rows = log.unmet.iter().filter_map(|unmet| {
+        let first = log
+            .findings
+            .iter()
+            .find(|finding| finding.goal == Some(unmet.goal))?;
+        let mut row = row(
+            title(log.id),
+            &unmet.goal.to_string(),
+            first.level,
+            unmet.why.clone(),
+        );
+        if unmet.goal == Goal::Service {
+            let is_lost = first.cause.needs_rescue() && log.id != LogId::CATALOG;
+            let health = if is_lost {
+                "no quorum"
+            } else {
+                "does not serve"
             };
-            let mut finding = Finding::new(&about, unmet.goal, is_problem, unmet.why);
-            if unmet.goal == Goal::Service {
-                finding.summary = summary(&log);
-            }
-            finding
-        })
+            row.extend([
+                ("health", health.to_owned()),
+                ("next_step", first.next_step()),
+            ]);
+        }
+        Some(row)
+    });
+    rows.collect()
 }

@@ -21,12 +21,12 @@ pub(super) async fn execute<M: Member>(
     let MemberOrder::Change(change) = order else {
         return Ok(transfer(orders, route, order).await);
     };
-    let members = route.member.status().await.node.configuration;
+    let members = route.member.status().await.configuration;
     let (change, removed) = without_new_vote(&members, change);
     let answer = change_members(orders, &members, change).await?;
     match removed {
         Some(old) => {
-            let members = route.member.status().await.node.configuration;
+            let members = route.member.status().await.configuration;
             change_members(orders, &members, Change::Remove(old)).await
         }
         None => Ok(answer),
@@ -170,13 +170,13 @@ async fn remove<M: Member>(
     let router = orders.router;
     let left = wait_for(|| async {
         let (status, known) = (
-            router.first.member.status().await.node,
+            router.first.member.status().await,
             router.keeping.catalog()?,
         );
         // The last entry need not reach the host that it removes.
-        let is_out = id == status.id || !status.configuration.contains(id);
+        let is_out = id == status.node.id || !status.configuration.contains(id);
         let is_removed = known.placement.state_of(id) == HostState::Removed;
-        (is_removed && is_out).then_some(status.log.configured)
+        (is_removed && is_out).then_some(status.node.log.configured)
     });
     Ok(left
         .await

@@ -285,7 +285,7 @@ pub(crate) async fn acknowledged<M: Member>(router: &Router<M>, database: u16) -
     if !have_settled(router, &map, database).await {
         return Answer::count(0);
     }
-    let first = count(status.policy, status.node.configuration.voters().len());
+    let first = count(status.policy, status.configuration.voters().len());
     let counts = map.shards(database).map(|(id, shard)| match id {
         ShardId::FIRST => first,
         _ => count(shard.policy, shard.hosts.len()),

@@ -87,7 +87,7 @@ pub(crate) struct LinkFaultOrder {
 
 impl Admin for Backing {
     fn id(&self) -> NodeId {
-        self.node.status().borrow().id
+        self.node.look(|copy| copy.id)
     }
 
     fn leadership(&self) -> watch::Receiver<Leadership> {

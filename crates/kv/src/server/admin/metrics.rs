@@ -123,7 +123,7 @@ impl ServerMetrics {
         if router.is_stopping.load(Ordering::Relaxed) {
             return Err("this host is stopping".to_owned());
         }
-        router.view.health().applies(router.map().own)
+        router.view.health().applies(router.map().own, |_| true)
     }
 
     /// Prepares the end of this host: passes on its leads, and then refuses requests with answers

@@ -15,7 +15,7 @@ const MANAGED: &str = " managed";
 impl Status {
     /// Returns the fields of each member, for `QUORATE MEMBERS`.
     pub(crate) fn members(&self) -> impl Iterator<Item = Fields> {
-        let members = self.node.configuration.members();
+        let members = self.configuration.members();
         members.iter().map(|member| self.member(member))
     }
 
@@ -60,7 +60,7 @@ impl Status {
 
     /// Returns the fields of a status about the configuration and the progress of the others.
     pub(super) fn configuration_fields(&self) -> Fields {
-        let configuration = &self.node.configuration;
+        let configuration = &self.configuration;
         let peers = self.progress.values().map(|peer| {
             let (lag, silent) = (self.lag(peer.matched), peer.silent_for.as_millis());
             format!("{}={}:{lag}:{silent}ms", peer.id, peer.matched)
@@ -77,13 +77,13 @@ impl Status {
 
 /// Returns the address at which a member takes the connections of other members.
 pub(crate) fn peer_address(node: &Node<KvStore>, id: NodeId) -> Option<String> {
-    let status = node.status().borrow().clone();
+    let (status, configuration) = node.describe();
     let link = node.links().into_iter().find(|link| link.peer == id);
     // A host can get a new address by a restart.
     let is_connected = link
         .as_ref()
         .is_some_and(|it| it.outgoing.connected_for.is_some());
-    match status.configuration.member(id) {
+    match configuration.member(id) {
         Some(member) if !member.address.is_empty() && !is_connected => Some(member.address.clone()),
         _ if id == status.id => Some(node.address().to_owned()),
         _ => Some(link?.address),

@@ -1,16 +1,13 @@
 //! Status of a member, and its fields in `QUORATE STATUS`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use quorate_cluster::Health;
+use quorate_cluster::{Health, LogState};
 use quorate_core::parts::CollectTree;
-use quorate_core::{
-    DiskSpace, LinkStatus, NodeId, Policy, Position, SnapshotFetch, StateMachine, Timestamp,
-};
-use quorate_node::{
-    Digest, FileCheck, HistoryStatus, Node, NodeStatus, PeerProgress, StateComparison,
-};
+use quorate_core::{Configuration, LinkStatus, NodeId, Policy, Position, StateMachine, Timestamp};
+use quorate_node::{CopyStatus, Digest, HistoryStatus, Node, PeerProgress};
 use quorate_transport::LaneStatus;
 
 use super::health::{Diagnosis, describe_fetch};
@@ -24,7 +21,8 @@ pub(crate) type Fields = Vec<(&'static str, String)>;
 
 /// Everything that a member knows about itself and the others.
 pub(crate) struct Status {
-    pub(crate) node: NodeStatus,
+    pub(crate) node: CopyStatus,
+    pub(crate) configuration: Arc<Configuration>,
     /// Shard that the next step has to name.
     pub(super) shard: ShardId,
     /// Policy in force. Its replication mode is that of all links, if they have the same.
@@ -32,14 +30,7 @@ pub(crate) struct Status {
     /// `None` if the member is overloaded or has stopped, as `store` is.
     digest: Option<Digest>,
     pub(crate) store: Option<StoreStatus>,
-    pub(crate) comparison: StateComparison,
-    pub(crate) files: FileCheck,
-    pub(crate) history: HistoryStatus,
-    pub(crate) space: DiskSpace,
-    pub(crate) fetch: Option<SnapshotFetch>,
-    /// Member for which this leader slows the writes down.
-    pub(super) slows_writes_for: Option<NodeId>,
-    pub(crate) is_halted: bool,
+    history: HistoryStatus,
     modes: Vec<LinkStatus>,
     lanes: Vec<LaneStatus>,
     /// Progress of the other members. Empty unless this member leads.
@@ -92,18 +83,17 @@ impl Status {
             progress.unwrap_or_default(),
         );
         // This comes last, so that it is at least as recent as the digest.
-        let status = node.status().borrow().clone();
+        let (mut status, configuration) = node.describe();
+        let history = history(node);
+        status.history = Some(history.clone());
         let first = modes.first().map(|link| link.direction);
         let common = first.filter(|first| modes.iter().all(|link| link.direction == *first));
-        let ids = status
-            .configuration
-            .members()
-            .iter()
-            .map(|member| member.id);
+        let ids = configuration.members().iter().map(|member| member.id);
         let addresses = ids.map(|id| (id, (peer_address(node, id), client_address(node, id))));
         Self {
             addresses: addresses.collect_tree(),
             node: status,
+            configuration,
             shard: ShardId::FIRST,
             policy: Policy {
                 strategy: common.unwrap_or(policy.strategy),
@@ -111,13 +101,7 @@ impl Status {
             },
             digest,
             store,
-            comparison: node.state_comparison(),
-            files: node.file_check(),
-            history: history(node),
-            space: node.disk_space(),
-            fetch: node.snapshot_fetch(),
-            slows_writes_for: node.slows_writes_for(),
-            is_halted: node.halted().is_some(),
+            history,
             modes,
             lanes: node.links(),
             progress: progress
@@ -154,14 +138,15 @@ impl Status {
         let Self {
             node,
             store,
-            comparison,
             history,
             ..
         } = self;
         let since = |at: Option<Position>| or(at.map(|at| format!("since {at}")), "no");
-        let checked = self.files.completed.map(|at| at.duration_since(UNIX_EPOCH));
+        let checked = node
+            .files_checked_at
+            .map(|at| at.duration_since(UNIX_EPOCH));
         let checked = checked.map(|since| since.unwrap_or_default().as_secs());
-        let damaged = joined(self.files.damaged.iter().map(|file| &file.name));
+        let damaged = joined(&node.damaged_files);
         let digest = self.digest.map(|state| format!("{:016x}", state.digest));
         let links = self.links().into_iter();
         let links = links.map(|(id, up)| format!("{id}={}", if up { "up" } else { "down" }));
@@ -169,13 +154,13 @@ impl Status {
             ("role", node.log.role.to_string()),
             ("epoch", node.log.epoch.to_string()),
             ("leader", or(node.log.leader, "none")),
-            ("members", joined(node.configuration.voters())),
+            ("members", joined(self.configuration.voters())),
             ("commit", self.commit().to_string()),
             ("applied", self.applied().to_string()),
             ("digest", or(digest, "none")),
-            ("state_differs", since(comparison.differs_since)),
-            ("state_disputed", since(comparison.disputed_since)),
-            ("returning", yes_no(comparison.returning)),
+            ("state_differs", since(node.differs_since)),
+            ("state_disputed", since(node.disputed_since)),
+            ("returning", yes_no(node.is_returning)),
             ("files_checked", or(checked, "never")),
             (
                 "files_damaged",
@@ -199,13 +184,13 @@ impl Status {
         ]);
         fields.extend(self.details());
         let sum = |what: fn(&LaneStatus) -> u64| self.lanes.iter().map(what).sum::<u64>();
-        let log = view.log_with_id(self.shard.into());
-        let health = Diagnosis::of(self, log.and_then(|log| log.copy_on(node.id)));
+        let state = LogState::of(node.clone(), Arc::clone(&self.configuration));
+        let health = Diagnosis::of(&view.findings_of_copy(self.shard.into(), self.policy, &state));
         fields.extend([
             ("frames_sent", sum(|lane| lane.frames_sent).to_string()),
             ("bytes_sent", sum(|lane| lane.bytes_sent).to_string()),
             ("version", env!("CARGO_PKG_VERSION").to_owned()),
-            ("snapshot_fetch", or(self.fetch.map(describe_fetch), "none")),
+            ("snapshot_fetch", or(node.fetch.map(describe_fetch), "none")),
             ("health", health.name.to_owned()),
             ("next_step", health.next_step),
         ]);
@@ -233,15 +218,17 @@ impl Status {
     /// `room`, `parcels_lost` and `hand_overs` are former names, which scripts may read.
     fn details(&self) -> Fields {
         let status = &self.node;
-        let NodeStatus {
+        let CopyStatus {
             log,
             journal,
-            load,
-            health,
+            counters,
+            measured,
             ..
         } = status;
         let micros = |time: Option<Duration>| or(time.map(|time| time.as_micros()), "unknown");
-        let transfer = health.last.map(|(to, why)| format!("to {to}: {why}"));
+        let transfer = counters
+            .last_transfer
+            .map(|(to, why)| format!("to {to}: {why}"));
         vec![
             ("id", status.id.to_string()),
             ("incarnation", format!("{:016x}", status.incarnation.get())),
@@ -258,23 +245,23 @@ impl Status {
                 "journal_bytes_under_way",
                 journal.bytes_under_way.to_string(),
             ),
-            ("disk_full", yes_no(self.space.is_full)),
-            ("room", yes_no(!self.space.is_full)),
-            ("memory_full", yes_no(self.space.is_memory_full)),
-            ("commands_open", load.commands_open.to_string()),
-            ("command_bytes_open", load.command_bytes_open.to_string()),
-            ("reads_open", load.reads_open.to_string()),
-            ("backlog_bytes", load.backlog_bytes.to_string()),
-            ("messages_lost", load.parcels_lost.to_string()),
-            ("parcels_lost", load.parcels_lost.to_string()),
-            ("parcels_malformed", load.parcels_malformed.to_string()),
-            ("link_changes", status.link_changes.to_string()),
-            ("disk_micros", micros(health.measured.disk)),
-            ("link_micros", micros(health.measured.link)),
-            ("leadership_transfers", health.hand_overs.to_string()),
-            ("hand_overs", health.hand_overs.to_string()),
+            ("disk_full", yes_no(status.is_disk_full)),
+            ("room", yes_no(!status.is_disk_full)),
+            ("memory_full", yes_no(status.is_memory_full)),
+            ("commands_open", status.commands_open.to_string()),
+            ("command_bytes_open", status.command_bytes_open.to_string()),
+            ("reads_open", status.reads_open.to_string()),
+            ("backlog_bytes", status.backlog_bytes.to_string()),
+            ("messages_lost", counters.messages_lost.to_string()),
+            ("parcels_lost", counters.messages_lost.to_string()),
+            ("parcels_malformed", counters.messages_malformed.to_string()),
+            ("link_changes", counters.link_changes.to_string()),
+            ("disk_micros", micros(measured.disk)),
+            ("link_micros", micros(measured.link)),
+            ("leadership_transfers", counters.transfers.to_string()),
+            ("hand_overs", counters.transfers.to_string()),
             ("last_hand_over", or(transfer, "none")),
-            ("entries_lost", or(status.entries_lost, "unknown")),
+            ("entries_lost", or(counters.entries_lost, "unknown")),
         ]
     }
 }
@@ -294,7 +281,7 @@ pub(crate) fn joined(all: impl IntoIterator<Item: ToString>) -> String {
 }
 
 /// Returns the history of the member, with the server's flags in what it waits for.
-fn history(node: &Node<KvStore>) -> HistoryStatus {
+pub(crate) fn history(node: &Node<KvStore>) -> HistoryStatus {
     let mut history = node.history();
     if let Some(waits_for) = &mut history.waits_for
         && let Some(refusal) = node.refusals().pop()

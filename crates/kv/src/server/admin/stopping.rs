@@ -75,7 +75,7 @@ pub(super) async fn leave(router: &Router<Backing>, has_clients: impl Fn() -> bo
 async fn pass_first_log(router: &Router<Backing>) {
     let node = &router.first.member.node;
     let own = router.map().own;
-    if node.status().borrow().configuration.voters() == [own] {
+    if node.configuration().voters() == [own] {
         return;
     }
     // Members that stop together must learn of each other first. If a primary passed its lead to a
@@ -83,7 +83,7 @@ async fn pass_first_log(router: &Router<Backing>) {
     sleep(3 * MemberReport::EVERY).await;
     let begun = Instant::now();
     while node.leadership().borrow().leader == Some(own) {
-        let members = node.status().borrow().configuration.clone();
+        let members = node.configuration();
         let Some(next) = router.view.health().successor(own, &members) else {
             return;
         };

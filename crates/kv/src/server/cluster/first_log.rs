@@ -9,6 +9,7 @@ use quorate_core::parts::CollectTree;
 use quorate_node::embedded::state_of;
 use tokio::time::{sleep, timeout};
 
+use crate::server::admin::status::history;
 use crate::server::shard::node::Backing;
 use crate::server::shard::router::Router;
 use crate::server::support::lock;
@@ -48,6 +49,7 @@ fn describe(router: &Router<Backing>, peers: Vec<Peer>) -> FirstLog {
     let Backing { node, policy, .. } = &router.first.member;
     let mut state = state_of(node);
     state.peers = peers;
+    state.copy.history = Some(history(node));
     let report = |id| match node.report(id) {
         Some(bytes) => Some(MemberReport::decode(&bytes)),
         // A member that starts has told neither yet.
@@ -59,7 +61,6 @@ fn describe(router: &Router<Backing>, peers: Vec<Peer>) -> FirstLog {
         own: router.map().own,
         policy: *lock(policy),
         state,
-        has_failed: node.halted().is_some() || node.state_comparison().differs_since.is_some(),
         is_stopping: router.is_stopping.load(Ordering::Relaxed),
         linked: connected
             .map(|lane| (lane.peer, report(lane.peer)))

@@ -320,7 +320,7 @@ impl ShardHost {
     fn publish(&self, known: &ClusterCatalog, others: &[&Route<Backing>]) {
         let (first, catalog) = (&self.router.first, Arc::clone(&known.catalog));
         let node = &first.member.node;
-        let members = node.status().borrow().configuration.clone();
+        let members = node.configuration();
         let members = members.members().iter().map(|member| member.id);
         let hosts: Hosts = members
             .map(|id| (id, client_address(node, id)))
@@ -407,6 +407,7 @@ impl Program for Shards {
     fn describe((log, _): &Self::Copy, state: &mut LogState) {
         // Snapshots are rare, and a split has to know the present size.
         state.snapshot_bytes = lock(&log.sample).bytes;
+        state.copy.bytes = state.snapshot_bytes;
         state.hint = lock(&log.sample).split.map(Split::to_hint);
         if log.route.id == ShardId::FIRST && state.status.last == Position::ZERO {
             // It has met its cluster, and is no member yet.
@@ -460,7 +461,7 @@ async fn keep_sample(node: &Node<KvStore>, sample: &Mutex<Sample>) -> Infallible
     let (mut seen, mut whole) = (None, (0, 1));
     loop {
         // A quiet log is not woken.
-        let applied = Some(node.status().borrow().applied);
+        let applied = Some(node.look(|copy| copy.applied));
         let look =
             |store: &KvStore, at| (at, *store.ownership(), store.snapshot_bytes().unwrap_or(0));
         // A store that has freed its keys for a snapshot shows an earlier index.
@@ -487,7 +488,7 @@ pub(crate) async fn observe_each_start(
     observer: Arc<dyn Observer>,
 ) -> Infallible {
     // While a receiver of the status is kept, each turn of the log has to notify it.
-    let life = || node.status().borrow().life;
+    let life = || node.look(|copy| copy.life);
     let mut leadership = node.leadership();
     let mut known = life();
     while leadership.changed().await.is_ok() {

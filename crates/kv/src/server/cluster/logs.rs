@@ -21,16 +21,15 @@ const ORDER_MAX: Duration = Duration::from_secs(2);
 /// Largest size of the keys and values that are copied with one command, in bytes.
 const CHUNK_BYTES_MAX: usize = 1 << 20;
 fn state_of(node: &Node<KvStore>) -> LogState {
-    let status = node.status();
-    let (status, comparison) = (status.borrow(), node.state_comparison());
+    let (status, configuration) = node.describe();
     LogState {
         leads: (status.log.role == RoleKind::Leader).then_some(status.log.epoch),
-        configuration: Arc::clone(&status.configuration),
+        configuration,
         configured: status.log.configured,
         committed: status.log.committed,
         durable: status.log.durable,
-        differs: comparison.differs_since.is_some(),
-        is_returning: comparison.returning,
+        differs: status.differs_since.is_some(),
+        is_returning: status.is_returning,
     }
 }
 

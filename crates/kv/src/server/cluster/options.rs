@@ -89,10 +89,7 @@ impl ClusterOptions {
         let address = [&self.address, first.address()].into_iter().find(can_dial);
         let mut record = HostRecord::at(address.unwrap_or_default());
         record.zone.clone_from(&self.zone);
-        let (listening, status) = (
-            first.address().parse::<SocketAddr>(),
-            first.status().borrow().clone(),
-        );
+        let (listening, status) = (first.address().parse::<SocketAddr>(), first.copy_status());
         let mut settings = Settings::new(status.id, record, self.seeds.clone());
         let is_local = listening.is_ok_and(|it| it.ip().is_loopback());
         settings.trusts_peers = self.has_certificates || (is_local && self.name.is_none());

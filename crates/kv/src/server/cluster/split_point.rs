@@ -43,8 +43,7 @@ pub(super) async fn keep_split_point(
     loop {
         sleep(LOOK_EVERY).await;
         let bytes = lock(sample).bytes;
-        let space = node.disk_space();
-        let is_full = space.is_memory_full || space.is_voter_memory_full;
+        let is_full = node.look(|copy| copy.is_memory_full || copy.is_member_memory_full);
         let due = host.catalog().zip(host.router.keeping.goals.get());
         let due = due.filter(|(known, goals)| goals.may_split(known, id, bytes, is_full));
         // A split is slow on full hosts, so they first give away the shards that they have.
@@ -58,7 +57,7 @@ pub(super) async fn keep_split_point(
         let failures = failures(&known.catalog, id).count();
         let room = host.router.keeping.split_room.load(Ordering::Relaxed);
         let sixteenths = Split::sixteenths(bytes, room, failures);
-        let present = Some((node.status().borrow().applied, sixteenths));
+        let present = Some((node.look(|copy| copy.applied), sixteenths));
         let is_recent = present == measured_at || Instant::now() < pause_until;
         if is_recent && measured_for == Some((slots, failures)) {
             continue;

@@ -42,7 +42,9 @@ impl Shard for Backing {
         async move {
             match outcome.await {
                 // A full disk may be the reason that there is no leader, and the operator can change that.
-                Err(RequestError::NotLeader { leader: None, .. }) if node.disk_space().is_full => {
+                Err(RequestError::NotLeader { leader: None, .. })
+                    if node.look(|copy| copy.is_disk_full) =>
+                {
                     Err(RequestError::NoRoom)
                 }
                 outcome => outcome,
@@ -72,7 +74,7 @@ impl Shard for Backing {
     }
 
     fn is_disk_full(&self) -> bool {
-        self.node.disk_space().is_full
+        self.node.look(|copy| copy.is_disk_full)
     }
 
     fn burst_bytes(&self) -> usize {

@@ -24,7 +24,7 @@ pub(crate) async fn free_space(node: &Node<KvStore>) -> Infallible {
     let mut missing = 0;
     loop {
         sleep(CHECK_EVERY).await;
-        if !node.disk_space().is_full {
+        if !node.look(|copy| copy.is_disk_full) {
             missing = 0;
         } else if missing == 0 && has_shrunk(node).await {
             missing = 2;
@@ -46,7 +46,7 @@ pub(crate) async fn free_space_of_moved_slots(
     // Number of the slots whose keys the newest snapshot may have.
     let mut stored_slots = 0;
     loop {
-        let applied = node.status().borrow().applied;
+        let applied = node.look(|copy| copy.applied);
         let seen = node.inspect(|store, _| *store.ownership()).await;
         if let Ok(own) = &seen {
             stored_slots = own.owned.len().max(stored_slots);
@@ -55,11 +55,7 @@ pub(crate) async fn free_space_of_moved_slots(
             Ok(own) if own.generation <= generation => {
                 // The news are those of all shards, and a quiet log is not woken. Its status follows them a moment later.
                 let _ = news.changed().await;
-                let _ = node
-                    .status()
-                    .wait_for(|it| it.applied != applied)
-                    .await
-                    .map(drop);
+                node.await_applied(|now| now != applied).await;
             }
             Ok(own) if own.purge_from.is_none() => {
                 generation = own.generation;
@@ -80,7 +76,7 @@ pub(crate) async fn free_space_of_moved_slots(
 }
 
 async fn has_shrunk(node: &Node<KvStore>) -> bool {
-    let status = node.status().borrow().clone();
+    let status = node.copy_status();
     let stored = status.log.bytes + status.snapshot.map_or(0, |snapshot| snapshot.bytes);
     let bytes = node.inspect(|store, _| store.snapshot_bytes().unwrap_or_default());
     bytes.await.is_ok_and(|bytes| 2 * bytes + GAIN_MIN < stored)
@@ -88,7 +84,7 @@ async fn has_shrunk(node: &Node<KvStore>) -> bool {
 
 /// Takes a snapshot behind the newest one. Returns `false` if that fails.
 async fn take_snapshot(node: &Node<KvStore>) -> bool {
-    let status = node.status().borrow().clone();
+    let status = node.copy_status();
     if status
         .snapshot
         .is_some_and(|newest| newest.position >= status.applied)

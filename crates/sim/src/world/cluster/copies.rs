@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_cluster::{CopyId, CopyState, LogState, Opening, Task};
-use quorate_core::{Durability, Participation, Position, ReplicationMode, SessionCall, SessionId};
+use quorate_core::{Durability, Position, ReplicationMode, SessionCall, SessionId};
+use quorate_host::engine::CopyStatus;
 use quorate_host::engine::{Request, WriteKind};
-use quorate_host::{HistoryId, LogDirectory, Settings, Store};
+use quorate_host::{LogDirectory, Settings, Store};
 
 use super::driver::Awaited;
 use super::machines::Machine;
@@ -84,14 +85,16 @@ impl World<'_> {
         let known = shown.log.take().map(|it| it.configuration);
         let members = known.filter(|it| **it == *present);
         let members = members.unwrap_or_else(|| Arc::new(present.clone()));
-        let mut state = LogState::new(running.state.status, members);
-        state.history = running.admission.status().id.map(HistoryId::get);
-        state.is_returning = running.state.participation == Participation::Excluded;
+        let mut record = CopyStatus::new(running.state.status);
+        running.engine.describe(&mut record);
+        record.history = Some(running.admission.status());
+        record.applying_for = slot.copy.machine.hangs_for(now).unwrap_or_default();
+        record.version = version;
+        let mut state = LogState::of(record, members);
         state.is_full = host.process.as_ref().is_some_and(Process::is_full);
-        let local = host.clock.monotonic(now);
-        (running.engine).describe(&mut state, driver.keeper.watches(copy).then_some(local));
-        state.applying_for = slot.copy.machine.hangs_for(now).unwrap_or_default();
-        state.version = version;
+        if driver.keeper.watches(copy) {
+            state.peers = running.engine.peers(host.clock.monotonic(now));
+        }
         state.mode = slot.copy.mode;
         let has_data = !is_in_memory || state.status.configured > Position::ZERO;
         let is_live = state.history.is_some() && has_data && !state.is_returning;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_cluster::{Log, Order, Standing};
+use quorate_cluster::{Excuse, Log, Order, Standing, Subject, Trouble};
 use quorate_core::{NodeId, Rng};
 
 use super::machines::MachineFault;
@@ -21,6 +21,8 @@ pub(super) enum Stall {
     Begin(NodeId, usize, MachineFault),
     /// All hosts call this copy stalled.
     IsNamed(NodeId, usize),
+    /// Copies of this log that hang at the same command count against no host.
+    IsShared(usize),
     /// The log leaves this host, if it can do without it and another host is free.
     IsReplaced(NodeId, usize),
     /// The host crashes again and again until that is so.
@@ -56,6 +58,7 @@ impl Stall {
             2 => cues.extend(entry.hosts.iter().map(hang).chain([
                 Cue::Touch(log),
                 wait(7),
+                Cue::Stall(Self::IsShared(log)),
                 Cue::Probe,
             ])),
             // In most clusters, no other host could take the copy, and this ends at once.
@@ -92,6 +95,7 @@ impl Stall {
                 }
                 world.trace.mark("a copy that applied nothing was named");
             }
+            Self::IsShared(log) => check_shared_hang(world, log)?,
             Self::IsReplaced(host, log) if should_leave(world, host, log) => {
                 return Ok(Err(format!("the stalled copy on host {host} stays")));
             }
@@ -118,6 +122,37 @@ impl Stall {
         }
         Ok(Ok(()))
     }
+}
+
+/// Checks the findings on a log of which all voters hang, and the readiness of their hosts.
+fn check_shared_hang(world: &mut World<'_>, log: usize) -> Result<(), Violation> {
+    let id = world.cluster().logs[log].copy;
+    for (host, health) in views_of(world, id).collect::<Vec<_>>() {
+        let hangs = |host: &NodeId| {
+            health
+                .copy_on(*host)
+                .is_some_and(|copy| copy.trouble == Some(Trouble::Hangs))
+        };
+        if health.hosts.len() < 2 || !health.hosts.iter().all(hangs) {
+            continue;
+        }
+        world.trace.mark("all copies of a log hung");
+        let mut found = health
+            .findings
+            .iter()
+            .filter(|finding| finding.trouble() == Some(&Trouble::Hangs));
+        let keeper = &world.driver(world.places[index(host)]).keeper;
+        if found.any(|finding| finding.about != Subject::Log(id.log))
+            || (hangs(&host) && keeper.excuse(id) != Excuse::Any)
+        {
+            let what = format!("host {host} finds {:?}", health.findings);
+            return Err(Violation::new(
+                "a fault of all copies is that of the log (G11)",
+                what,
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Returns `true` if a log has a copy on `host`, a quorum without it, and a free host.

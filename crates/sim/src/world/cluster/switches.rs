@@ -284,7 +284,7 @@ impl Switches {
             .expect("it was opened");
         let policy = facts
             .former_policies
-            .get(state.sealing.generation.number as usize);
+            .get(state.copy.sealing.generation.number as usize);
         let known = driver.keeper.catalog().log_of(facts.copy);
         let is_first_primary =
             known

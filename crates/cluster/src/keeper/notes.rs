@@ -1,0 +1,130 @@
+//! Troubles, size and rate of this host's copies, and which of their faults leave the host ready.
+
+use std::time::Duration;
+
+use quorate_core::{Instant, Position};
+
+use super::Keeper;
+use crate::catalog::CopyId;
+use crate::driver::{CopyState, LogState};
+use crate::report::{CopyReport, Notes, Pace, Progress, Usage};
+use crate::view::thresholds::{STALL, WITHOUT_QUORUM};
+use crate::view::{Blame, Excuse, Trouble, Troubles};
+
+/// Time over which the rate of commands is measured.
+const RATE_PERIOD: Duration = Duration::from_secs(5);
+
+/// Measurement of the commands that one copy applies.
+#[derive(Debug, Default)]
+pub(crate) struct Meter {
+    /// Time and applied log index at the beginning of the present period.
+    began: Option<(Instant, Position)>,
+    per_second: u64,
+}
+
+impl Meter {
+    /// Returns the usage of a copy. What it applies while it catches up is no load of clients.
+    pub(crate) fn usage(&mut self, now: Instant, state: &LogState, is_live: bool) -> Usage {
+        let (at, applied) = *self.began.get_or_insert((now, state.applied));
+        if !is_live {
+            *self = Self::default();
+        } else if now.since(at) >= RATE_PERIOD {
+            let commands = state.applied.get().saturating_sub(applied.get());
+            let millis = now.since(at).as_millis();
+            self.per_second = ((u128::from(commands) * 1000 + millis / 2) / millis) as u64;
+            self.began = Some((now, state.applied));
+        }
+        Usage {
+            bytes: state.copy.bytes,
+            commands_per_second: self.per_second,
+        }
+    }
+}
+
+/// Knowledge about a copy since the start of this host. It outlasts each opening.
+#[derive(Debug, Default)]
+pub(super) struct Noted {
+    pub(super) notes: Notes,
+    meter: Meter,
+    /// Its last halt. A copy that ends at a command is opened again and again, and is not mended
+    /// while it replays its way there.
+    halt: Option<Trouble>,
+    /// `true` once it has applied all that was committed.
+    has_applied: bool,
+    faulty_since: Option<Instant>,
+}
+
+impl Noted {
+    pub(super) fn follow(&mut self, now: Instant, copy: Option<&CopyState>, progress: &Progress) {
+        let state = copy.and_then(|copy| copy.log.as_ref());
+        let is_open = copy.is_some_and(|copy| copy.is_open);
+        let is_live = progress.applies && progress.pace == Pace::Live;
+        let mut troubles = state.map(Trouble::all_of).unwrap_or_default();
+        if let Some(Trouble::Halted { .. }) = troubles.first() {
+            self.halt = Some(troubles.remove(0));
+        } else if let Some(Trouble::Halted { index, .. }) = self.halt
+            && (is_live || state.is_none_or(|state| state.applied >= index))
+        {
+            self.halt = None;
+        }
+        troubles.retain(|trouble| is_open && !trouble.is_step());
+        troubles.splice(..0, self.halt.clone());
+        self.notes.troubles = Troubles(troubles);
+        self.notes.usage = state
+            .map(|state| self.meter.usage(now, state, is_live))
+            .unwrap_or_default();
+        self.has_applied |= progress.applies;
+    }
+}
+
+impl Keeper {
+    /// Notes since when each copy has a fault, and whether the other copies have confirmed it.
+    pub(super) fn follow_faults(&mut self) {
+        let (own, now) = (self.id(), self.now());
+        for (id, kept) in &mut self.copies {
+            let noted = &mut kept.noted;
+            let fault = self.heard.copy(own, *id).and_then(CopyReport::fault);
+            let blame = fault.and_then(|fault| {
+                Some(
+                    self.heard
+                        .blame(own, &fault, *id, self.catalog.log_of(*id)?),
+                )
+            });
+            noted.faulty_since = blame.and(noted.faulty_since.or(Some(now)));
+            noted.notes.is_fault_shared = blame == Some(Blame::Log);
+        }
+    }
+
+    /// Says whether this host can be ready although this copy applies no commands.
+    #[doc(hidden)]
+    pub fn excuse(&self, id: CopyId) -> Excuse {
+        let Some((kept, log)) = self.copies.get(&id).zip(self.catalog.log_of(id)) else {
+            return Excuse::None;
+        };
+        let Noted {
+            has_applied,
+            faulty_since,
+            ..
+        } = kept.noted;
+        let lasted = faulty_since.map_or(Duration::ZERO, |since| self.now().since(since));
+        let fault = self.heard.copy(self.id(), id).and_then(CopyReport::fault);
+        let is_excused = match fault.map(|fault| self.heard.blame(self.id(), &fault, id, log)) {
+            Some(Blame::Log | Blame::ProbablyLog) => true,
+            Some(Blame::Undecided) => has_applied || lasted >= WITHOUT_QUORUM,
+            // A live copy may reach the command that much later.
+            Some(Blame::Copy) => has_applied && lasted < STALL,
+            // The first host with the mended program finds no quorum among copies that hang.
+            None if self.heard.shared_fault(id, log).is_some() => self
+                .view()
+                .log_with_id(id.log)
+                .is_some_and(|health| health.leader.is_none()),
+            None if has_applied => return Excuse::NewFault,
+            None => false,
+        };
+        if is_excused {
+            Excuse::Any
+        } else {
+            Excuse::None
+        }
+    }
+}

@@ -1,0 +1,354 @@
+//! Findings: what is wrong, and whose trouble it is. They hold data, and `words.rs` has their words.
+
+use std::fmt;
+use std::time::Duration;
+
+use quorate_core::{NodeId, Policy};
+
+use super::Trouble;
+use crate::{Goal, LogId};
+
+/// Something that an operator should know.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Finding {
+    pub about: Subject,
+    pub cause: Cause,
+    pub level: Level,
+    /// Goal that a log misses because of it.
+    pub goal: Option<Goal>,
+    pub(crate) remedy: Option<Remedy>,
+    /// `true` if its next step has the flags and commands of the key-value server.
+    pub(crate) is_for_server: bool,
+}
+
+/// The one whose trouble a finding is.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Subject {
+    Cluster,
+    Host(NodeId),
+    Copy(LogId, NodeId),
+    Log(LogId),
+}
+
+/// Urgency of a finding.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Level {
+    /// No data and no service is at risk.
+    Note,
+    Degraded,
+    /// A log takes no writes.
+    Down,
+}
+
+/// Hosts in a sentence, such as "hosts 2 3".
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Hosts(pub Vec<NodeId>);
+
+/// Cause of a finding.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Cause {
+    /// The copy on this host has a trouble.
+    Copy(NodeId, Trouble),
+    /// The copies on these hosts have one that their log brings about.
+    Shared(Hosts, Trouble),
+
+    // A log takes no writes.
+    Founding,
+    FounderStarts(NodeId),
+    FewFounders {
+        needed: usize,
+        kind: String,
+    },
+    Restoring,
+    RestoreUnconfirmed(String),
+    NoQuorum {
+        needed: usize,
+        present: usize,
+        missing: Hosts,
+    },
+    AllSilent {
+        needed: usize,
+        missing: Hosts,
+    },
+    QuorumLost {
+        needed: usize,
+        present: usize,
+        empty: Hosts,
+        kept: Hosts,
+    },
+    CatalogLost {
+        needed: usize,
+        present: usize,
+        empty: Hosts,
+        kept: Hosts,
+    },
+    AllCopiesLost {
+        needed: usize,
+        empty: Hosts,
+    },
+    Blocked {
+        leader: NodeId,
+    },
+    Electing,
+    NoPrimary {
+        best: Option<NodeId>,
+    },
+    HearsNoLeader {
+        host: NodeId,
+        is_learner: bool,
+        policy: Policy,
+    },
+    SealAwaitsCatalog,
+    SealAwaitsCopies,
+    RivalSeals(Hosts),
+    NothingApplied,
+    ReplacementCutOff,
+    AwaitsCatalog,
+    LacksCatalog(NodeId),
+
+    // A log is not as it should be.
+    Drained(NodeId),
+    Dead(NodeId),
+    CannotTake(NodeId),
+    OtherHostsNamed,
+    ManyCopies {
+        present: usize,
+        wanted: usize,
+    },
+    FewCopies {
+        present: usize,
+        wanted: usize,
+    },
+    CrowdedZone(String),
+    LacksReader {
+        zone: Option<String>,
+    },
+    SpareReader,
+    ReadersOfSoleVoter,
+    Moving {
+        why: String,
+        to: Hosts,
+        percent: u8,
+    },
+    MoveUndone(String),
+    Leaving(NodeId),
+    OtherLeader {
+        preferred: NodeId,
+    },
+    NotSwitched {
+        version: u16,
+    },
+    PolicyWaits {
+        wanted: Policy,
+        why: String,
+    },
+    PolicyQueued(Policy),
+    PolicyChanging(Policy),
+    LeaderLacksPolicy(Policy),
+
+    // Hosts and their programs.
+    Full(NodeId),
+    NotAdded {
+        host: NodeId,
+        why: String,
+    },
+    Refusal {
+        hosts: Hosts,
+        why: String,
+    },
+    CutOffFromCatalog {
+        host: NodeId,
+        leader: NodeId,
+    },
+    CatalogTooNew(NodeId),
+    OlderCatalog {
+        host: NodeId,
+        later: NodeId,
+    },
+    Unconfirmed(NodeId),
+    AwaitsSeed {
+        host: NodeId,
+        seed: NodeId,
+    },
+    AwaitsCall {
+        host: NodeId,
+        only_joins: bool,
+    },
+    OutdatedProgram {
+        kind: String,
+        version: u16,
+        hosts: Hosts,
+    },
+    SwitchWaits {
+        kind: String,
+        version: u16,
+        hosts: Hosts,
+    },
+    OlderRelease(Hosts),
+    SettingsDiffer(String),
+    NoLeases {
+        log: String,
+        hosts: Hosts,
+    },
+    SingleCopies {
+        logs: String,
+        lacks_host: bool,
+    },
+
+    // Only the key-value server has these.
+    InheritedCatalog,
+    FrozenSlots {
+        host: NodeId,
+        slots: String,
+    },
+    PortTaken {
+        host: NodeId,
+        database: u16,
+        why: String,
+    },
+    ShardNeed {
+        goal: &'static str,
+        need: String,
+        undone: Option<String>,
+    },
+    HostGone(NodeId),
+    HostEmptied(NodeId),
+    HostEmptying {
+        host: NodeId,
+        is_leaving: bool,
+    },
+}
+
+/// What the cluster does about a cause, or why it cannot. Later variants ask more of the operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Remedy {
+    Queued,
+    AwaitsCopies,
+    ReplacesHost(Duration),
+    ReplacesCopy(Duration),
+    Unmanaged(NodeId),
+    NoReplacement(NodeId),
+    Braked(NodeId),
+    NoHost,
+    NoTwoHosts,
+    NoHostForReader,
+    NoQuorum,
+    NeedsAllHosts,
+    SilentNewcomer(NodeId),
+    Promotion(NodeId),
+}
+
+/// Goal that a log misses, with the cause.
+#[derive(Clone, Debug)]
+pub(crate) struct Unmet {
+    pub(crate) goal: Goal,
+    pub(crate) cause: Cause,
+    pub(crate) remedy: Option<Remedy>,
+}
+
+impl Goal {
+    pub(crate) const fn unmet(self, cause: Cause) -> Unmet {
+        Unmet {
+            goal: self,
+            cause,
+            remedy: None,
+        }
+    }
+}
+
+impl Unmet {
+    pub(crate) fn with(mut self, remedy: impl Into<Option<Remedy>>) -> Self {
+        self.remedy = remedy.into();
+        self
+    }
+}
+
+impl Finding {
+    /// Returns a finding that only the key-value server can make.
+    pub const fn of_server(about: Subject, cause: Cause, level: Level) -> Self {
+        Self {
+            about,
+            cause,
+            level,
+            goal: None,
+            remedy: None,
+            is_for_server: true,
+        }
+    }
+
+    /// Returns its trouble, if it is one of copies.
+    pub const fn trouble(&self) -> Option<&Trouble> {
+        match &self.cause {
+            Cause::Copy(_, trouble) | Cause::Shared(_, trouble) => Some(trouble),
+            _ => None,
+        }
+    }
+}
+
+impl Cause {
+    /// Returns the one whose trouble it is, if it was found in `log`.
+    pub(super) const fn subject(&self, log: LogId) -> Subject {
+        match self {
+            Self::Copy(host, trouble) if trouble.is_of_host() => Subject::Host(*host),
+            Self::Copy(host, _) => Subject::Copy(log, *host),
+            _ => Subject::Log(log),
+        }
+    }
+
+    /// Returns `true` if a log stays down until it is restored from what is left of it.
+    pub const fn needs_rescue(&self) -> bool {
+        matches!(
+            self,
+            Self::QuorumLost { .. }
+                | Self::CatalogLost { .. }
+                | Self::AllCopiesLost { .. }
+                | Self::RivalSeals(_)
+        )
+    }
+}
+
+impl Subject {
+    pub const fn log(self) -> Option<LogId> {
+        match self {
+            Self::Copy(log, _) | Self::Log(log) => Some(log),
+            Self::Cluster | Self::Host(_) => None,
+        }
+    }
+
+    pub const fn host(self) -> Option<NodeId> {
+        match self {
+            Self::Copy(_, host) | Self::Host(host) => Some(host),
+            Self::Cluster | Self::Log(_) => None,
+        }
+    }
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Note => "note",
+            Self::Degraded => "degraded",
+            Self::Down => "down",
+        })
+    }
+}
+
+impl Hosts {
+    /// Returns `None` if there are none.
+    pub(super) fn some(hosts: Vec<NodeId>) -> Option<Self> {
+        (!hosts.is_empty()).then_some(Self(hosts))
+    }
+}
+
+impl fmt::Display for Hosts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.0.len() == 1 { "host" } else { "hosts" })?;
+        self.0.iter().try_for_each(|host| write!(f, " {host}"))
+    }
+}

@@ -1,0 +1,201 @@
+//! The one function from the catalog and the reports of the hosts to the findings of a cluster.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::collections::hash_map::{Entry, HashMap};
+
+use quorate_core::parts::SharedSort;
+use quorate_core::{NodeId, Policy, RoleKind, TypedStateMachine};
+
+use super::{Cause, Finding, Health, HostHealth, Hosts, Level, LogHealth, Subject, Trouble, View};
+use crate::catalog::{CopyId, Log, LogId};
+use crate::planner::Plan;
+use crate::report::{Condition, Report};
+use crate::{HostEntry, LogState};
+
+impl Health {
+    pub(crate) fn of(view: &View<'_>) -> Self {
+        let (catalog, mut orders) = (view.catalog, Vec::new());
+        let plan = Plan::new(view, &mut orders);
+        let log =
+            |(id, log): (LogId, &Log)| LogHealth::of(view, &plan, CopyId::new(id, log.birth), log);
+        let logs = catalog
+            .all_logs()
+            .filter(|(id, log)| !catalog.is_being_filled(*id, log));
+        let mut health = Self {
+            catalog: log((LogId::CATALOG, &view.own_log)),
+            logs: logs.map(log).collect(),
+            hosts: catalog
+                .members()
+                .map(|(id, host)| view.host_health(id, host))
+                .collect(),
+            ..Self::default()
+        };
+        let of_logs = health.all().flat_map(|log| log.findings.iter().cloned());
+        let all: Vec<_> = view
+            .findings_of_hosts()
+            .into_iter()
+            .chain(of_logs)
+            .collect();
+        health.add(all);
+        health
+    }
+
+    /// Adds findings. Each stays only once, although all logs on a silent host have that.
+    #[doc(hidden)]
+    pub fn add(&mut self, findings: Vec<Finding>) {
+        let mut places = HashMap::new();
+        for finding in std::mem::take(&mut self.findings)
+            .into_iter()
+            .chain(findings)
+        {
+            match places.entry((finding.about, finding.cause.clone())) {
+                Entry::Vacant(place) => {
+                    place.insert(self.findings.len());
+                    self.findings.push(finding);
+                }
+                Entry::Occupied(place) => {
+                    let known = &mut self.findings[*place.get()];
+                    known.remedy = known.remedy.max(finding.remedy);
+                }
+            }
+        }
+        self.findings.order_by_key(|finding| Reverse(finding.level));
+        self.fill_sentences();
+    }
+
+    /// Returns the findings on one copy of the server, whose record may be newer than this health.
+    #[doc(hidden)]
+    pub fn findings_of_copy(&self, log: LogId, policy: Policy, state: &LogState) -> Vec<Finding> {
+        let host = state.copy.id;
+        let seen = self
+            .log_with_id(log)
+            .and_then(|log| log.copy_on(host)?.trouble.clone());
+        let voters = state.configuration.voters();
+        let troubles = Trouble::all_of(state).into_iter().chain(seen);
+        let no_leader = state
+            .status
+            .leader
+            .is_none()
+            .then_some(Cause::HearsNoLeader {
+                host,
+                is_learner: state.status.role == RoleKind::Learner,
+                policy,
+            });
+        let causes = troubles
+            .map(|trouble| trouble.cause(host, &voters))
+            .chain(no_leader);
+        causes
+            .map(|cause| Finding::of_server(cause.subject(log), cause, Level::Degraded))
+            .collect()
+    }
+}
+
+impl View<'_> {
+    pub(crate) const fn finding(&self, about: Subject, cause: Cause, level: Level) -> Finding {
+        let mut finding = Finding::of_server(about, cause, level);
+        finding.is_for_server = self.settings.is_embedded;
+        finding
+    }
+
+    fn host_health(&self, id: NodeId, host: &HostEntry) -> HostHealth {
+        let report = self.heard.report(id);
+        let logs = self.catalog.all_logs();
+        let own = logs.filter(|(_, log)| log.hosts.contains(&id) || log.readers.contains(&id));
+        HostHealth {
+            id,
+            zone: host.record.zone.clone(),
+            state: host.state,
+            is_heard: report.is_some(),
+            is_stopping: report.is_some_and(Report::is_stopping),
+            hears: report
+                .map(|report| report.hears.clone())
+                .unwrap_or_default(),
+            copies: own.count() + usize::from(!self.has_keepers),
+        }
+    }
+
+    /// Returns the findings that belong to no single log.
+    fn findings_of_hosts(&self) -> Vec<Finding> {
+        let mut all = Vec::new();
+        let mut add =
+            |host, cause| all.push(self.finding(Subject::Host(host), cause, Level::Degraded));
+        for report in self.heard.reports() {
+            for cause in lack_of_room(report)
+                .into_iter()
+                .chain(self.lack_of_catalog(report))
+            {
+                add(report.id, cause);
+            }
+            for (host, why) in report.waiting.clone() {
+                add(host, Cause::NotAdded { host, why });
+            }
+        }
+        if let Some(cause) = self.waits_for {
+            add(self.settings.id, cause.clone());
+        }
+        if self.has_keepers {
+            let problems = self.refusals().chain(self.outdated_programs());
+            all.extend(
+                problems.map(|cause| self.finding(Subject::Cluster, cause, Level::Degraded)),
+            );
+            let notes = self
+                .catalog
+                .note_on_single_copies()
+                .into_iter()
+                .chain(self.notes_on_programs());
+            all.extend(notes.map(|cause| self.finding(Subject::Cluster, cause, Level::Note)));
+        }
+        all
+    }
+
+    /// Returns the reason for which a host does not follow the catalog. No goal shows that for a
+    /// host without a vote.
+    fn lack_of_catalog(&self, report: &Report) -> Option<Cause> {
+        let host = report.id;
+        let copy = report.copies.get(&CopyId::CATALOG);
+        let has_failed =
+            copy.is_some_and(|copy| matches!(copy.condition, Condition::Failed { .. }));
+        if !self.has_keepers {
+            return None;
+        } else if has_failed && report.catalog_version() < self.catalog.version_in_force() {
+            return Some(Cause::CatalogTooNew(host));
+        } else if self.heard.is_in_crash_loop(host, CopyId::CATALOG) {
+            return Some(Cause::Copy(host, Trouble::CrashLoop));
+        }
+        let leader = self.leader(CopyId::CATALOG, &self.own_log)?;
+        (!report.hears.contains(&leader)).then_some(Cause::CutOffFromCatalog { host, leader })
+    }
+
+    /// Returns each refusal once, with the hosts that report it.
+    fn refusals(&self) -> impl Iterator<Item = Cause> {
+        let mut reporters = BTreeMap::<_, Vec<_>>::new();
+        for report in self.heard.reports() {
+            for why in report.details.iter().flat_map(|details| &details.refusals) {
+                reporters.entry(why.clone()).or_default().push(report.id);
+            }
+        }
+        reporters.into_iter().map(|(why, hosts)| Cause::Refusal {
+            hosts: Hosts(hosts),
+            why,
+        })
+    }
+}
+
+/// Says whether the disk or the memory of a host is full. An older host does not tell which.
+fn lack_of_room(report: &Report) -> Vec<Cause> {
+    if !report.is_full {
+        return Vec::new();
+    }
+    let told = |trouble| {
+        let mut copies = report.copies.values();
+        copies
+            .any(|copy| copy.notes.troubles.0.contains(&trouble))
+            .then_some(Cause::Copy(report.id, trouble))
+    };
+    let disk = told(Trouble::DiskExhausted).or_else(|| told(Trouble::DiskFull));
+    match [disk, told(Trouble::MemoryFull)] {
+        [None, None] => vec![Cause::Full(report.id)],
+        causes => causes.into_iter().flatten().collect(),
+    }
+}
