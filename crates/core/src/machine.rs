@@ -260,6 +260,16 @@ impl Halted {
     /// Exit code for a process that runs this member: `EX_PROTOCOL` of `sysexits.h`.
     pub const EXIT_CODE: u8 = 76;
 
+    /// Returns the error for a command that a machine could not apply.
+    #[doc(hidden)]
+    pub const fn at(position: Position, reason: String) -> Self {
+        Self {
+            position,
+            reason,
+            differs: false,
+        }
+    }
+
     /// Returns the exit code for a process that runs this member: 79 if its state [`differs`](Self::differs), else
     /// [`Self::EXIT_CODE`].
     pub const fn exit_code(&self) -> u8 {

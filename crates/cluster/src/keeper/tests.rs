@@ -386,10 +386,7 @@ fn a_move_is_undone_if_the_new_host_is_full_or_too_slow_but_not_while_data_arriv
     copy.log.as_mut().expect("it runs").copy.slows_writes_for = Some(NodeId(2));
     assert!(!is_undone(&mut slowed, 2));
     let health = slowed.keeper.health().to_string();
-    assert!(
-        health.contains("% done. Writes are slowed down"),
-        "{health}"
-    );
+    assert!(health.contains("writes are slowed down"), "{health}");
     let mut bench = moving(report(fetching(1, 4)));
     assert!(!is_undone(&mut bench, 50));
     bench.report.as_mut().expect("it is heard").copies = report(fetching(2, 4)).copies;
@@ -415,7 +412,14 @@ fn reason_for_gap(attempt: u64, durability: Durability, is_disk_full: bool) -> O
     state.copy.is_disk_full = is_disk_full;
     bench.local.copies.insert(COPY, copy);
     assert!(bench.run(2).contains(&Task::ExpectVoters(vec![NodeId(2)])));
-    bench.local.copies.get_mut(&COPY)?.log.as_mut()?.outpaced = Some(NodeId(2));
+    bench
+        .local
+        .copies
+        .get_mut(&COPY)?
+        .log
+        .as_mut()?
+        .copy
+        .outpaced = Some(NodeId(2));
     bench.run(1);
     bench.orders.into_iter().find_map(|order| match order {
         Order::Undo(_, why) => Some(why),
@@ -471,7 +475,7 @@ fn a_sole_voter_waits_for_an_heir_whose_copy_is_held() {
     bench.run(2);
     assert!(!bench.keeper.serves(COPY));
     let health = bench.keeper.health().to_string();
-    let reason = "and has 0. The copy on host 1 is closed: it waits for host 2";
+    let reason = ". The copy on host 1 is closed: it waits for host 2";
     assert!(health.contains(reason), "{health}");
 }
 
@@ -621,4 +625,47 @@ fn a_backup_is_not_promoted_by_the_policy_of_an_earlier_generation() {
         other.copies.entry(COPY).or_default().orphan = Some(Position::ZERO);
         assert_eq!(bench.run(12), tasks);
     }
+}
+
+#[test]
+fn a_sole_copy_that_has_been_halted_since_its_start_keeps_its_host_unready_for_a_minute() {
+    use crate::Excuse;
+    let mut halted = running(HISTORY, &[1], 0);
+    halted.failure = Some("boom".into());
+    halted.log.as_mut().expect("it runs").status.committed = Position(1);
+    halted.log.as_mut().expect("it runs").copy.halted =
+        Some(quorate_core::Halted::at(Position(1), "boom".into()));
+    let mut bench = Bench::new(Some(halted), |_| ());
+    bench.run(50);
+    assert_eq!(bench.keeper.excuse(COPY), Excuse::None);
+    // It is opened again, and replays its way to that command.
+    let mut replaying = running(HISTORY, &[1], 0);
+    replaying.log.as_mut().expect("it runs").status.leader = None;
+    bench.local.copies.insert(COPY, replaying);
+    bench.run(11);
+    assert_eq!(bench.keeper.excuse(COPY), Excuse::Any);
+}
+
+#[test]
+fn the_rate_of_commands_leaves_out_what_a_copy_catches_up_on() {
+    let mut state = running(HISTORY, &[1], 0).log.expect("it runs");
+    let mut meter = Meter::default();
+    let looks = [
+        (0, 0, false),
+        (5, 9000, true),
+        (10, 9100, true),
+        (11, 9100, true),
+        (15, 9100, true),
+    ];
+    let rates = looks.map(|(seconds, applied, is_live)| {
+        state.applied = Position(applied);
+        meter
+            .usage(
+                Instant::ZERO + Duration::from_secs(seconds),
+                &state,
+                is_live,
+            )
+            .commands_per_second
+    });
+    assert_eq!(rates, [0, 0, 20, 20, 0]);
 }

@@ -60,6 +60,10 @@ impl Heard {
 
     /// Returns the fault that belongs to a log, and not to its copies.
     pub(crate) fn shared_fault(&self, copy: CopyId, log: &Log) -> Option<Trouble> {
+        if copy == CopyId::CATALOG {
+            // No host is of use without it, whoever is to blame.
+            return None;
+        }
         log.hosts.iter().find_map(|host| {
             let fault = self.copy(*host, copy)?.fault()?;
             let is_shared = match self.blame(*host, &fault, copy, log) {

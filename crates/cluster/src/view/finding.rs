@@ -71,6 +71,7 @@ pub enum Cause {
         needed: usize,
         present: usize,
         missing: Hosts,
+        are_silent: bool,
     },
     AllSilent {
         needed: usize,
@@ -348,7 +349,12 @@ impl Hosts {
 
 impl fmt::Display for Hosts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0.len() == 1 { "host" } else { "hosts" })?;
+        f.write_str(match self.0.len() {
+            // A copy that does not open cannot name its voters.
+            0 => "its hosts",
+            1 => "host",
+            _ => "hosts",
+        })?;
         self.0.iter().try_for_each(|host| write!(f, " {host}"))
     }
 }

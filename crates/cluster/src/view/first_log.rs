@@ -413,7 +413,9 @@ mod tests {
         ];
         let (report, health) = look(first);
         let outage = health.catalog.outage().expect("it has no quorum");
-        assert!(outage.starts_with("it needs 2 live copies, and has 1: start hosts 2 3"));
+        assert!(
+            outage.starts_with("it needs 2 live copies, and has 1: take the steps for hosts 2 3")
+        );
         // Members of all later versions must read these.
         assert_eq!(report.encode(), [2, 0, 2, 2, 3, 1, 3, 0]);
         assert_eq!(MemberReport::decode(&[2, 0, 2, 2, 3, 1, 3]), report);

@@ -164,12 +164,14 @@ impl View<'_> {
                     .copied()
                     .collect(),
             );
-            let is_any_heard = voters.iter().any(|host| self.heard.report(*host).is_some());
-            let cause = if is_any_heard || copy == CopyId::CATALOG {
+            let is_heard = |host: &NodeId| self.heard.report(*host).is_some();
+            let are_silent = !missing.0.iter().any(is_heard);
+            let cause = if voters.iter().any(is_heard) || copy == CopyId::CATALOG {
                 Cause::NoQuorum {
                     needed,
                     present,
                     missing,
+                    are_silent,
                 }
             } else {
                 Cause::AllSilent { needed, missing }

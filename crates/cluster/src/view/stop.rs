@@ -5,7 +5,6 @@ use quorate_core::{Durability, NodeId};
 use super::health::{Health, HostHealth, LogHealth};
 use super::service::needed;
 use super::standing::{CopyHealth, Standing};
-use crate::LogId;
 
 impl Health {
     /// Checks that each log in which `host` votes keeps enough live copies that hear each other.
@@ -37,7 +36,7 @@ impl Health {
                 .is_some_and(|(fault, own)| own.is_like(fault))
         };
         // Only restarts can bring the program that mends a fault of the log.
-        let awaits_mend = log.id != LogId::CATALOG && log.shared_fault.is_some();
+        let awaits_mend = log.shared_fault.is_some();
         if awaits_mend && !log.serves && log.policy.durability != Durability::Memory {
             return None;
         }

@@ -369,3 +369,97 @@ fn the_health_shows_the_progress_of_a_fetch_and_says_that_writes_are_slowed() {
     lead.slows_writes_for = Some(NodeId(3));
     assert!(bench.health().to_string().contains("Writes are slowed"));
 }
+
+/// Lets the copies on these hosts halt at this log index.
+fn halt(bench: &mut Bench, hosts: &[u64], index: u64) {
+    for &host in hosts {
+        let progress = bench.progress(host, COPY);
+        progress.serves = false;
+        progress.applies = false;
+        let copy = bench.report(host).copies.entry(COPY).or_default();
+        copy.condition = Condition::Failed {
+            why: "boom".into(),
+            is_lasting: false,
+        };
+        copy.notes.troubles = Troubles(vec![Trouble::Halted {
+            index: Position(index),
+            why: String::new(),
+        }]);
+    }
+}
+
+fn subjects(bench: &mut Bench) -> Vec<Subject> {
+    bench
+        .health()
+        .findings
+        .iter()
+        .map(|finding| finding.about)
+        .collect()
+}
+
+#[test]
+fn a_halt_is_that_of_the_log_once_no_copy_works_and_until_the_last_is_mended() {
+    let mut bench = Bench::new(&[3, 4, 5]);
+    halt(&mut bench, &[4, 5], 9);
+    assert_eq!(
+        subjects(&mut bench),
+        [4, 5].map(|host| Subject::Copy(COPY.log, NodeId(host)))
+    );
+    assert!(bench.health().ok_to_stop(NodeId(3)).is_err());
+
+    halt(&mut bench, &[3], 9);
+    assert_eq!(subjects(&mut bench), [Subject::Log(COPY.log)]);
+    let health = bench.health();
+    assert_eq!(
+        health.findings[0].what(),
+        "it has failed on hosts 3 4 5: boom"
+    );
+    assert_eq!(health.ok_to_stop(NodeId(3)), Ok(()));
+
+    bench
+        .report(5)
+        .copies
+        .entry(COPY)
+        .or_default()
+        .notes
+        .is_fault_shared = true;
+    bench.report(3).copies.insert(COPY, live(true));
+    assert_eq!(subjects(&mut bench), [Subject::Log(COPY.log)]);
+    assert_eq!(bench.health().ok_to_stop(NodeId(4)), Ok(()));
+    assert!(
+        bench.health().ok_to_stop(NodeId(3)).is_err(),
+        "only this host answers"
+    );
+}
+
+#[test]
+fn a_halted_log_forbids_a_stop_only_if_that_would_lose_its_data() {
+    use quorate_core::Durability;
+    for (durability, may_stop) in [(Durability::default(), true), (Durability::Memory, false)] {
+        let mut bench = Bench::new(&[3, 4, 5]);
+        let log = bench.catalog.logs.get_mut(&COPY.log).expect("it exists");
+        Arc::make_mut(log).policy.durability = durability;
+        halt(&mut bench, &[3, 4, 5], 9);
+        assert_eq!(bench.health().ok_to_stop(NodeId(4)), Ok(()));
+        bench.progress(5, COPY).stores = false;
+        assert_eq!(bench.health().ok_to_stop(NodeId(4)).is_ok(), may_stop);
+    }
+}
+
+#[test]
+fn a_silent_host_is_one_finding_and_a_lost_quorum_names_the_disk_to_keep() {
+    let mut bench = Bench::new(&[1, 2, 3]);
+    bench.reports.remove(&3);
+    assert_eq!(subjects(&mut bench), [Subject::Host(NodeId(3))]);
+
+    let mut bench = Bench::new(&[3, 4, 5]);
+    let empty = CopyReport {
+        condition: Condition::CatchingUp,
+        ..CopyReport::default()
+    };
+    for host in [3, 5] {
+        bench.report(host).copies.insert(COPY, empty.clone());
+    }
+    let step = bench.health().findings[0].next_step();
+    assert!(step.starts_with("keep the directory of host 4,"), "{step}");
+}

@@ -154,9 +154,12 @@ table! {
         "it needs {needed} live copies, and has 0",
         step: "start {missing}",
         server: "start {missing}, or lose its keys with {order} GIVE-UP";
-    Self::NoQuorum { needed, present, missing } => "no_quorum",
+    Self::NoQuorum { needed, present, missing, are_silent: true } => "no_quorum",
         "it needs {needed} live copies, and has {present}",
-        step: "start {missing}, or take the steps for the copies there";
+        step: "start {missing}, or check the links";
+    Self::NoQuorum { needed, present, missing, .. } => "no_quorum",
+        "it needs {needed} live copies, and has {present}",
+        step: "take the steps for {missing}";
     Self::QuorumLost { needed, present, empty, kept } => "quorum_lost",
         "it needs {needed} live copies, and has {present}. Too many copies have lost data to catch \
          up, on {empty}",

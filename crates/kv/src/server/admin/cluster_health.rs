@@ -16,7 +16,7 @@ use crate::server::support::lock;
 const FROZEN_MAX: Duration = Duration::from_secs(2);
 
 /// Health of a cluster, as this host sees it.
-pub(crate) struct ClusterHealth(Health);
+pub(crate) struct ClusterHealth(pub(super) Health);
 
 impl ClusterHealth {
     /// Reads the keeper's view, and adds the server's findings. `None` if this host has no keeper.

@@ -1,5 +1,7 @@
 //! Commands of operators and tools. They take the router, and know no connection.
 
+#[cfg(all(test, feature = "metrics"))]
+mod agreement;
 pub(crate) mod backup;
 pub(crate) mod catalog;
 mod cluster_health;

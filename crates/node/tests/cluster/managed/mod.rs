@@ -5,6 +5,7 @@ mod backups;
 mod clients;
 mod failures;
 mod futures;
+mod halts;
 #[cfg(feature = "metrics")]
 mod http;
 mod machines;

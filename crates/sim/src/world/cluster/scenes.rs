@@ -297,7 +297,13 @@ impl World<'_> {
                 .healths()
                 .find(|(id, _)| *id == host)
                 .map(|(_, health)| health.to_string());
-            if own.is_some_and(|health| !health.contains("start it on an empty one")) {
+            let steps =
+                ["a new", "an empty"].map(|kind| format!("give host {host} {kind} directory"));
+            if own.is_some_and(|health| {
+                !steps
+                    .iter()
+                    .any(|step| health.to_lowercase().contains(step))
+            }) {
                 return Err(format!("host {host} does not ask for an empty directory"));
             }
             self.trace.mark("an older copy of the catalog waited");
