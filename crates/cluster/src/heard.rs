@@ -155,6 +155,11 @@ impl Heard {
         self.hosts.keys().filter_map(|id| self.report(*id))
     }
 
+    /// Returns the last report of each host, however old.
+    pub(crate) fn last_reports(&self) -> impl Iterator<Item = &Report> {
+        self.hosts.values().map(|entry| &*entry.report)
+    }
+
     /// Returns the state of a copy on a host that is not silent.
     pub(crate) fn copy(&self, host: NodeId, copy: CopyId) -> Option<&CopyReport> {
         self.report(host)?.copies.get(&copy)

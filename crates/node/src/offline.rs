@@ -49,6 +49,7 @@ pub struct StoppedMember<S> {
     /// Members according to its log.
     pub configuration: Configuration,
     /// Last entry in its log, which may not have been committed, and the epoch of that entry.
+    /// To choose between copies, compare [`Self::recency`] instead.
     pub last: (Position, Epoch),
     /// Log time of the last entry.
     pub written: Timestamp,
@@ -58,6 +59,15 @@ pub struct StoppedMember<S> {
     pub position: Position,
     /// State after all entries up to `position`.
     pub state: Restored<S>,
+}
+
+impl<S> StoppedMember<S> {
+    /// Returns a value that is greatest for the copy with the most acknowledged writes.
+    ///
+    /// The epoch comes first: a deposed leader may have a longer log, whose end was never committed.
+    pub const fn recency(&self) -> (Epoch, Position) {
+        (self.last.1, self.last.0)
+    }
 }
 
 /// Reads the state of a member from its directory, without changing anything there.

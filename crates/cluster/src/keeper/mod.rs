@@ -32,7 +32,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quorate_core::parts::{CollectTree, list_limit};
-use quorate_core::{Clock, Configuration, Instant, NodeId, Timestamp};
+use quorate_core::{Clock, Configuration, Instant, NodeId, Position, Timestamp};
 
 use self::copies::Kept;
 use self::joining::Joining;
@@ -40,7 +40,7 @@ pub(crate) use self::notes::Meter;
 pub(crate) use self::progress::Tracker;
 use self::refusals::Refusals;
 use self::reports::Sent;
-use crate::catalog::{Catalog, CopyId, HostRecord, Order};
+use crate::catalog::{Catalog, CopyId, HostRecord, LogId, Order};
 use crate::driver::{Action, Local, LogState, Task};
 use crate::heard::Heard;
 use crate::planner::{Forecast, Planner};
@@ -336,6 +336,23 @@ impl Keeper {
     pub fn is_known_everywhere(&self, serial: u64) -> bool {
         let mut reports = self.heard.reports().filter(|it| it.cluster.is_some());
         reports.all(|it| it.obeys >= serial)
+    }
+
+    /// Returns the highest index of a log that the catalog or any host has told of.
+    #[doc(hidden)]
+    pub fn highest_index(&self, id: LogId) -> Position {
+        let Some(log) = self.catalog.logs.get(&id) else {
+            return Position::ZERO;
+        };
+        let copies = self
+            .heard
+            .last_reports()
+            .filter_map(|report| report.copies.get(&CopyId::new(id, log.birth)));
+        let told = copies.flat_map(|copy| {
+            let committed = copy.lead().and_then(|lead| Some(lead.committed?.0));
+            [committed, copy.orphan, Some(copy.votes_at)]
+        });
+        told.flatten().fold(log.settled, Position::max)
     }
 
     /// Returns the time since a host was last heard, directly or through others.

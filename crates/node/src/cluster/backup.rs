@@ -81,7 +81,7 @@ impl Cluster {
     /// blocks on the disk.
     ///
     /// The state has all entries of that copy, committed or not. It may lack acknowledged writes,
-    /// so prefer the copy with the latest [`last`](StoppedMember::last) epoch and index, and without
+    /// so prefer the copy with the greatest [`recency`](StoppedMember::recency), and without
     /// [`damage`](StoppedMember::damage). `empty` is that of the log's kind of machine.
     ///
     /// # Errors
@@ -148,6 +148,9 @@ impl Cluster {
     /// Writes a backup with the state of `machine`, from which [`Self::restore`] can create a log of
     /// this `kind`. It blocks on the disk.
     ///
+    /// That log counts its indexes from zero. If the state holds ids that were made from log indexes,
+    /// use [`Self::backup_machine_at`].
+    ///
     /// # Errors
     /// [`ClusterError`]. A former file at `path` is replaced only by a complete one.
     pub fn backup_machine<S: StateMachine>(
@@ -156,6 +159,20 @@ impl Cluster {
         path: impl Into<PathBuf>,
     ) -> Result<(), ClusterError> {
         write_machine(machine, kind, Position::ZERO, path.into())
+    }
+
+    /// Does the same for a state that has the commands up to this log index, such as an edited
+    /// backup. A restored log continues behind that index.
+    ///
+    /// # Errors
+    /// As [`Self::backup_machine`].
+    pub fn backup_machine_at<S: StateMachine>(
+        machine: &S,
+        kind: &str,
+        position: Position,
+        path: impl Into<PathBuf>,
+    ) -> Result<(), ClusterError> {
+        write_machine(machine, kind, position, path.into())
     }
 
     fn write_stopped<S: StateMachine>(

@@ -22,6 +22,9 @@ use crate::{Client, ClusterMachine, StartError, create_from_state};
 
 /// Folder in which the first copy of a restored log is made.
 const RESTORING: &str = "restoring";
+/// Number of log indexes that a replacing log leaves out. The former log takes writes until the
+/// restore ends, and would need 19 hours for these at a million a second.
+const SKIPPED: u64 = 1 << 36;
 
 /// Deletes what an earlier process has left of its restores. Blocks.
 pub(super) fn clear(dir: &Path) {
@@ -37,6 +40,8 @@ struct Restore {
     path: PathBuf,
     /// The log that it replaces.
     former: Option<LogId>,
+    /// Highest index that this log is known to have used.
+    used: Option<Position>,
 }
 
 impl Restore {
@@ -47,6 +52,7 @@ impl Restore {
             spec,
             path,
             former: None,
+            used: None,
         }
     }
 
@@ -88,6 +94,8 @@ impl Cluster {
     /// [Restores](Self::restore) a backup in place of the log that has this name now, if one has.
     /// **All that was written to that log since the backup is lost.**
     ///
+    /// The new log begins far above the indexes of the former, so no id or fence repeats.
+    ///
     /// The former log needs no quorum. If it has one, it serves until the new copies are live. One
     /// entry of the catalog then drops it and gives the new log its name, so no [`Self::create`]
     /// finds the name free. Clients of the former log fail with [`Gone`](crate::ClientError::Gone) from then on.
@@ -128,6 +136,10 @@ impl Cluster {
                 .await
                 .map_err(ClusterError::Refused)?;
             restore.former = Some(former);
+            restore.used = Some(
+                self.ask(move |driver| driver.keeper().highest_index(former))
+                    .await?,
+            );
             let client = self.restore_log(restore).await?;
             // After a timeout, callers might try again, and discard the writes to the new log.
             self.until_drops_are_known()
@@ -183,7 +195,11 @@ impl Cluster {
         let made = spawn_blocking(move || {
             let state = read(&restore, &kind, &kinds.0[&kind], folders);
             let Restore {
-                path, spec, former, ..
+                path,
+                spec,
+                former,
+                used,
+                ..
             } = restore;
             let state = state.map_err(|source| ClusterError::Backup { path, source })?;
             let config = SwitchableConfig::new(spec.policy(), &[own], own, Life(1));

@@ -211,6 +211,9 @@ pub struct FeedEntry<C> {
     pub position: Position,
     /// The command.
     pub command: C,
+    /// Log time with which it was applied. To apply it to a backup, first call
+    /// [`advance`](StateMachine::advance) with this time. `None` from a member that tells no times.
+    pub time: Option<Timestamp>,
 }
 
 /// Error of a [`Feed`]. It can be asked again after each.
@@ -297,7 +300,13 @@ impl<S: StateMachine> Feed<S> {
     ) -> Poll<Result<FeedEntry<Bytes>, FeedError>> {
         loop {
             if let Some((position, command)) = self.page.commands.pop_front() {
-                return Poll::Ready(Ok(FeedEntry { position, command }));
+                let time = Some(self.page.time_before(position.next()))
+                    .filter(|time| *time != Timestamp::ZERO);
+                return Poll::Ready(Ok(FeedEntry {
+                    position,
+                    command,
+                    time,
+                }));
             }
             let begin = || self.source.page(self.history, self.page.next, self.is_idle);
             let page = ready!(self.request.poll(context, &self.source.runtime(), begin))??;
@@ -355,10 +364,18 @@ impl<S: TypedStateMachine> Feed<S> {
     }
 
     fn decode(
-        FeedEntry { position, command }: FeedEntry<Bytes>,
+        FeedEntry {
+            position,
+            command,
+            time,
+        }: FeedEntry<Bytes>,
     ) -> Result<FeedEntry<S::Command>, FeedError> {
         let command = decode_command(&command).ok_or(FeedError::Undecodable(position))?;
-        Ok(FeedEntry { position, command })
+        Ok(FeedEntry {
+            position,
+            command,
+            time,
+        })
     }
 
     /// Returns a copy of the state, and continues behind the last command in it. The state includes

@@ -1,5 +1,6 @@
 //! Backups and restores, also without the quorum of the catalog.
 
+use quorate_core::{Position, Timestamp};
 use quorate_node::{ClientError, ClusterClient};
 
 use super::*;
@@ -91,6 +92,10 @@ async fn the_directory_of_the_last_host_gives_backups_without_any_quorum() {
             6
         );
     }
+    let [mut longer, mut later] = [3, 3].map(|host| backup(host, "raft").unwrap());
+    longer.last.0 = longer.last.0.plus(100);
+    later.last.1.round += 1;
+    assert!(later.recency() > longer.recency());
     let good = std::fs::read(&file).unwrap();
     let said = refusal(Cluster::backup_stopped(
         &hosts.dir(3),
@@ -207,5 +212,55 @@ async fn default_copies_grow_to_three_after_a_restore_and_block_no_drain() {
     hosts[2].drain(NodeId(1)).await.unwrap();
     hosts.until(2, |health| has(health, [2, 2, 1])).await;
     assert_eq!(sum(&hosts[3], "restored").await, 5);
+    hosts.stop().await;
+}
+
+/// Replies with the log time of each command.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Times;
+
+impl TypedStateMachine for Times {
+    type Command = ();
+    type Reply = Timestamp;
+
+    fn apply(&mut self, at: ApplyContext, (): ()) -> Timestamp {
+        at.time
+    }
+}
+
+impl Queryable for Times {
+    type Query = ();
+    type Answer = ();
+
+    fn query(&self, (): ()) {}
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_index_repeats_after_a_restore_and_a_feed_tells_the_time_of_each_command() {
+    let mut hosts = Hosts::new(1);
+    hosts
+        .start_with(hosts.config(1).machine("times", Times::default))
+        .await;
+    let file = hosts.dir.path().join("backup");
+    Cluster::backup_machine_at(&Times, "times", Position(500), &file).unwrap();
+    let mut log = soon(hosts[1].restore::<Times>("a", spec("raft"), &file))
+        .await
+        .unwrap();
+    let mut last = Position(500);
+    for _ in 0..3 {
+        let first = log.execute(&()).await.unwrap();
+        assert!(first.position > last, "{} after {last}", first.position);
+        let entry = log.feed(first.position).next().await.unwrap();
+        assert_eq!(entry.time, Some(first.reply));
+        last = first.position;
+        let writer = async {
+            while let Ok(applied) = log.execute(&()).await {
+                last = applied.position;
+            }
+        };
+        let restore = hosts[1].restore_replacing("a", spec("raft"), &file);
+        let ((), new) = soon(Box::pin(async { tokio::join!(writer, restore) })).await;
+        log = new.unwrap();
+    }
     hosts.stop().await;
 }
