@@ -93,14 +93,17 @@ pub trait StateMachine: Sized + Send + 'static {
         false
     }
 
-    /// Returns the version to which `_command` switches a typed machine, if it is such an entry.
-    #[doc(hidden)]
+    /// Returns the version to which `_command` switches the machine, if it is such an entry.
+    ///
+    /// A machine with versions returns [`Encoding::switch_in`](crate::Encoding::switch_in). The
+    /// default never switches.
     fn switch_in(&self, _command: &[u8]) -> Option<u16> {
         None
     }
 
     /// Applies an entry that [`Self::switch_in`] has recognised, if it raises the version in use.
-    #[doc(hidden)]
+    ///
+    /// From then on, [`Self::version_in_use`] must return `_version`, also after a restore.
     fn apply_switch(&mut self, _at: ApplyContext, _version: u16) {}
 
     /// Applies the command of a session, and stores its reply as [`Self::store_reply`] does. Returns

@@ -140,6 +140,11 @@ impl Encoding {
         switch_to(version)
     }
 
+    /// Returns the version to which a log entry switches its machine, or `None` for any other entry.
+    pub fn switch_in(entry: &[u8]) -> Option<u16> {
+        switch_in(entry)
+    }
+
     /// Checks that `read`, which was decoded from the encoding of `value`, is that value.
     pub(super) fn check<T: Serialize>(
         self,

@@ -28,10 +28,11 @@ impl LogContext {
 
 /// One kind, without its type.
 pub(super) struct Kind {
-    type_id: TypeId,
+    pub(super) machine: MachineType,
     /// Name of the type, by which clients in other processes check it.
     pub(super) type_name: String,
     pub(super) version: u16,
+    pub(super) switches_by_itself: bool,
     pub(super) codec: fn() -> Codec<AnyMachine>,
     pub(super) constructors: Constructors,
 }
@@ -39,9 +40,10 @@ pub(super) struct Kind {
 impl Kind {
     pub(super) fn new<S: ClusterMachine>(constructors: Constructors) -> Self {
         Self {
-            type_id: TypeId::of::<S>(),
+            machine: MachineType::of::<S>(),
             type_name: short_name::<S>(),
             version: S::LATEST_VERSION,
+            switches_by_itself: S::SWITCHES_BY_ITSELF,
             codec: || Codec {
                 command: S::accept_command,
                 reply: AnyReply::encode,
@@ -87,7 +89,10 @@ pub(super) struct Kinds(pub(super) BTreeMap<String, Kind>);
 impl Kinds {
     /// Returns the names of the kinds that have this type, at least one.
     pub(super) fn names_of(&self, machine: MachineType) -> Result<Vec<&str>, ClusterError> {
-        let kinds = self.0.iter().filter(|(_, kind)| kind.type_id == machine.id);
+        let kinds = self
+            .0
+            .iter()
+            .filter(|(_, kind)| kind.machine.id == machine.id);
         let names: Vec<_> = kinds.map(|(name, _)| name.as_str()).collect();
         if names.is_empty() {
             let why = format!("add {} with `ClusterConfig::machine`", machine.name);
@@ -106,7 +111,7 @@ impl Kinds {
         if self
             .0
             .get(kind)
-            .is_some_and(|kind| kind.type_id == machine.id)
+            .is_some_and(|kind| kind.machine.id == machine.id)
         {
             return Ok(());
         }

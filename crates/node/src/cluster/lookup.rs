@@ -75,7 +75,12 @@ impl Cluster {
                 match self.once_it_serves(name, id, Some(self.deadline())).await {
                     Err(ClusterError::NotFound(_) | ClusterError::Log(ClientError::Gone))
                         if self.is_replaced(name, id, until).await? => {}
-                    outcome => return outcome,
+                    Err(error) => return Err(error),
+                    Ok(client) => {
+                        // In a new cluster, the first commands must not race with the switch.
+                        self.switch_if_due(kind).await;
+                        return Ok(client);
+                    }
                 }
             }
         })

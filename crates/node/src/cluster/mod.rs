@@ -180,7 +180,9 @@ impl Cluster {
                 reason.unwrap_or(ClusterEnd::Failed(StopReason::Aborted)),
             ));
         });
-        Ok(Self(Arc::new(handle)))
+        let this = Self(Arc::new(handle));
+        spawn(this.switch_when_due());
+        Ok(this)
     }
 
     /// Returns the id of this host.

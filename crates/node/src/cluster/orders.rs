@@ -13,7 +13,7 @@ use super::config::check_address;
 use super::kind::MachineType;
 use super::view::{RETRY_AFTER, View};
 use super::{Cluster, ClusterError, Pending};
-use crate::Queryable;
+use crate::ClusterMachine;
 
 /// Longest wait for the turn that follows an order.
 const SHOWN_WITHIN: Duration = Duration::from_secs(5);
@@ -51,7 +51,7 @@ impl Cluster {
         })
     }
 
-    /// Asks for this program's [`VERSION`](quorate_core::TypedStateMachine::VERSION) of `S`. Once all
+    /// Asks for this program's [latest version](ClusterMachine::LATEST_VERSION) of `S`. Once all
     /// hosts have it, the cluster switches all logs of that kind, also those that are created or
     /// restored later. **That is final**: older programs cannot run those logs any more.
     ///
@@ -65,8 +65,48 @@ impl Cluster {
     ///
     /// # Cancel safety
     /// A cancelled call may still be carried out. It is safe to repeat.
-    pub async fn switch_version<S: Queryable>(&self) -> Result<bool, ClusterError> {
-        self.switch_to(MachineType::of::<S>(), S::VERSION).await
+    pub async fn switch_version<S: ClusterMachine>(&self) -> Result<bool, ClusterError> {
+        self.switch_to(MachineType::of::<S>(), S::LATEST_VERSION)
+            .await
+    }
+
+    /// Returns a task that ends once the kinds that switch by themselves have done so.
+    pub(super) fn switch_when_due(&self) -> impl Future<Output = ()> + use<> {
+        // The task must not keep a host running whose last handle is dropped.
+        let handle = Arc::downgrade(&self.0);
+        let mut views = self.0.front.view.clone();
+        let kinds = Arc::clone(&self.0.front.kinds);
+        async move {
+            let mut waiting: Vec<_> = kinds.0.keys().collect();
+            while !waiting.is_empty() && views.changed().await.is_ok() {
+                if views.borrow().log.is_none() {
+                    continue;
+                }
+                let Some(this) = handle.upgrade().map(Self) else {
+                    return;
+                };
+                for kind in std::mem::take(&mut waiting) {
+                    if !this.switch_if_due(kind).await {
+                        waiting.push(kind);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Switches a kind that does so by itself, if all hosts have its version. Returns `false` if
+    /// the switch is still to come.
+    pub(super) async fn switch_if_due(&self, name: &str) -> bool {
+        let kind = &self.0.front.kinds.0[name];
+        let version = kind.version;
+        if !kind.switches_by_itself || self.catalog().version_of(name).max(1) >= version {
+            return true;
+        }
+        // An earlier request would stay in the catalog if the hosts went back to the older program.
+        let name = name.to_owned();
+        let is_due = self.ask(move |driver| driver.keeper().all_hosts_have(&name, version));
+        matches!(is_due.await, Ok(true))
+            && matches!(self.switch_to(kind.machine, version).await, Ok(true))
     }
 
     fn switch_to(&self, machine: MachineType, version: u16) -> Pending<'_, bool> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use quorate_cluster::{CopyId, Log, LogId, LogSpec, Order};
-use quorate_core::{Life, Position, Restored};
+use quorate_core::{Life, Position, Restored, StateMachine};
 use quorate_switch::{SwitchableConfig, SwitchableLog};
 
 use super::kind::{Kind, MachineType};
@@ -183,6 +183,22 @@ impl Cluster {
         }
     }
 
+    /// Waits until all hosts can read a state of this version, if its kind switches by itself.
+    async fn until_readable(&self, kind: &str, version: u16) -> Result<(), ClusterError> {
+        if self.switch_if_due(kind).await {
+            return Ok(());
+        }
+        let in_force = self.wait_for(None, Some(self.deadline()), |view| {
+            (view.catalog.version_of(kind).max(1) >= version).then_some(())
+        });
+        in_force.await.map_err(|error| match error {
+            ClusterError::TimedOut(_) => ClusterError::Refused(format!(
+                "the backup needs version {version} of {kind:?}: update and start all hosts"
+            )),
+            other => other,
+        })
+    }
+
     /// Makes the files of a founder in `dir`, creates the log, and gives this host those files.
     async fn import(&self, restore: Restore, dir: &Path) -> Result<LogId, ClusterError> {
         self.check_read_copies(&restore.spec).await?;
@@ -201,14 +217,18 @@ impl Cluster {
                 used,
                 ..
             } = restore;
-            let state = state.map_err(|source| ClusterError::Backup { path, source })?;
+            let (position, machine) =
+                state.map_err(|source| ClusterError::Backup { path, source })?;
+            let version = machine.version_in_use();
+            let state = (position, Restored::empty(machine));
             let config = SwitchableConfig::new(spec.policy(), &[own], own, Life(1));
             create_from_state::<SwitchableLog, _>(&to, (CLUSTER, own), &config, state)?;
-            Ok::<_, ClusterError>((kind, spec, former))
+            Ok::<_, ClusterError>((kind, spec, former, version))
         });
-        let (kind, spec, former) = made
+        let (kind, spec, former, version) = made
             .await
             .map_err(|error| StartError::Panicked(error.to_string()))??;
+        self.until_readable(&kind, version).await?;
         // The keeper drops a restored log that has neither files nor an import under way.
         let entry = name.clone();
         if !self
@@ -258,7 +278,7 @@ fn read(
     wanted: &str,
     kind: &Kind,
     folders: PathBuf,
-) -> io::Result<(Position, Restored<AnyMachine>)> {
+) -> io::Result<(Position, AnyMachine)> {
     let undecodable = |why| invalid(format!("this program cannot decode its state: {why}"));
     BackupFile::read_chunks(&restore.path, wanted, |chunks| {
         let mut chunks = chunks.peekable();
@@ -270,7 +290,7 @@ fn read(
             .restore(&mut chunks)
             .map_err(|why| undecodable(why.0))?;
         match chunks.next() {
-            None => Ok(Restored::empty(state)),
+            None => Ok(state),
             Some(_) => Err(undecodable("the file does not end where the state does")),
         }
     })

@@ -142,6 +142,22 @@ impl<S: StateMachine> Client<S> {
         decode(&self.members.apply(0, command.into()).await?)
     }
 
+    /// Does the same for a command that the machine knows only since this
+    /// [`version`](ClusterMachine::LATEST_VERSION).
+    ///
+    /// # Errors
+    /// As [`Self::execute`]. The kind is `Version` until that version is in force.
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: the command may still be applied, at most once, and its reply is lost.
+    pub async fn propose_since(
+        &self,
+        version: u16,
+        command: impl Into<Bytes>,
+    ) -> Result<Applied<S::Reply>, ClientError> {
+        decode(&self.members.apply(version, command.into()).await?)
+    }
+
     /// Answers a query at the read level of the log's policy. Outside a cluster, that is
     /// [`ReadLevel::Linearizable`].
     ///

@@ -49,9 +49,21 @@ pub trait ClusterMachine: StateMachine {
     /// As [`Queryable::Answer`].
     type Answer: Serialize + DeserializeOwned + Send + 'static;
 
-    /// Latest version to which it can be switched.
-    #[doc(hidden)]
+    /// Latest version to which a `Cluster` can switch the logs of this machine. Default: 1.
+    ///
+    /// A machine with a later version still begins in version 1. It implements:
+    /// - [`command_version`](StateMachine::command_version), which returns this constant while a
+    ///   former version is in use;
+    /// - [`switch_in`](StateMachine::switch_in), [`apply_switch`](StateMachine::apply_switch) and
+    ///   [`version_in_use`](StateMachine::version_in_use);
+    /// - [`reject`](StateMachine::reject), which refuses a switch that a client sends as a command.
+    ///
+    /// Clients send its new commands with [`Client::propose_since`](crate::Client::propose_since).
     const LATEST_VERSION: u16 = 1;
+
+    /// `true` if a `Cluster` switches to [`Self::LATEST_VERSION`] as soon as all hosts have it,
+    /// without a call of `switch_version`. No host can go back after that. Default: `false`.
+    const SWITCHES_BY_ITSELF: bool = false;
 
     /// As [`Queryable::query`].
     fn answer_query(&self, query: Self::Query) -> Self::Answer;
