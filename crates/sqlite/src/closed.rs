@@ -2,8 +2,10 @@
 //! of its user.
 //!
 //! ```text
-//! digest (u64) | version 1 (u8) | checksums (postcard) | XXH3 of all before (u64)    little-endian
+//! digest (u64) | version 1 (u8) | checksums, state (postcard) | XXH3 of all before (u64)
 //! ```
+//! Numbers are little-endian.
+//!
 //! Version 0.1.3 reads and writes only the digest. So it never leaves outdated checksums behind.
 
 use std::path::Path;
@@ -12,32 +14,37 @@ use std::{fs, io};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::checksums::DatabaseChecksums;
+use crate::state::State;
 
 const NAME: &str = "digest";
 const VERSION: u8 = 1;
 
-pub(crate) fn write(database: &Path, digest: u64, checksums: &DatabaseChecksums) -> io::Result<()> {
-    let contents = (digest.to_le_bytes(), VERSION, checksums);
+pub(crate) fn write(
+    database: &Path,
+    state: &State,
+    checksums: &DatabaseChecksums,
+) -> io::Result<()> {
+    let contents = (state.digest.to_le_bytes(), VERSION, checksums, state);
     let mut bytes = postcard::to_extend(&contents, Vec::new()).map_err(io::Error::other)?;
     bytes.extend(xxh3_64(&bytes).to_le_bytes());
     fs::write(database.with_file_name(NAME), bytes)
 }
 
-/// Returns the digest and the checksums of a closed database.
-pub(crate) fn read(database: &Path) -> io::Result<(u64, DatabaseChecksums)> {
+/// Returns the state and the checksums of a closed database.
+pub(crate) fn read(database: &Path) -> io::Result<(State, DatabaseChecksums)> {
     let bytes = fs::read(database.with_file_name(NAME))?;
     if let Ok(digest) = bytes[..].try_into() {
         // A restore would run old SQL again, perhaps with another SQLite.
         let checksums = DatabaseChecksums::of_file(database)?;
-        return Ok((u64::from_le_bytes(digest), checksums));
+        return Ok((State::of_digest(u64::from_le_bytes(digest)), checksums));
     }
     let contents = bytes
         .split_last_chunk()
         .filter(|(contents, hash)| xxh3_64(contents).to_le_bytes() == **hash)
-        .and_then(|(contents, _)| postcard::from_bytes(contents).ok());
-    let Some((digest, VERSION, checksums)) = contents else {
+        .and_then(|(contents, _)| postcard::from_bytes::<([u8; 8], _, _, _)>(contents).ok());
+    let Some((_, VERSION, checksums, state)) = contents else {
         let why = "the checksums of the database are damaged, or those of a later version";
         return Err(io::Error::new(io::ErrorKind::InvalidData, why));
     };
-    Ok((u64::from_le_bytes(digest), checksums))
+    Ok((state, checksums))
 }

@@ -101,6 +101,26 @@ impl Connection {
         run().map_err(SqlError::of)
     }
 
+    /// Runs a query of this crate. Returns its first columns, which are empty unless they are text.
+    pub(crate) fn texts<const N: usize>(&self, sql: &str) -> Result<Vec<[String; N]>, SqlError> {
+        let text = |row: &rusqlite::Row<'_>, column: usize| {
+            let bytes = row
+                .get_ref(column)
+                .ok()
+                .and_then(|value| value.as_bytes().ok());
+            String::from_utf8_lossy(bytes.unwrap_or_default()).into_owned()
+        };
+        let run = || -> rusqlite::Result<_> {
+            self.raw
+                .prepare(sql)?
+                .query_map([], |row| {
+                    Ok(std::array::from_fn(|column| text(row, column)))
+                })?
+                .collect()
+        };
+        run().map_err(SqlError::of)
+    }
+
     /// Does `work` for a client. A broken rule comes before any other outcome.
     pub(crate) fn guarded<T>(
         &self,
@@ -112,6 +132,7 @@ impl Connection {
             notes.phase = phase;
             notes.refusal = None;
             notes.is_recursive &= phase != Phase::Compiling;
+            notes.has_dated_plan &= phase != Phase::Compiling;
         }
         clear_system_error();
         let outcome = work();
@@ -126,9 +147,14 @@ impl Connection {
         statement: &Statement,
         run: impl FnOnce(&mut rusqlite::Statement<'_>) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
-        rules::check_statement(statement)?;
+        let is_about_rows = statement.is_about_rows();
+        {
+            let mut notes = self.guard.notes();
+            rules::check_statement(statement, notes.rules)?;
+            notes.is_pragma = !is_about_rows && statement.begins_with(&["pragma"]);
+        }
         let sql = &statement.sql;
-        if !statement.is_about_rows() {
+        if !is_about_rows {
             self.guard.notes().changes_schema = true;
             // The cache would give a client this crate's `COMMIT`, without asking the guard.
             return run(&mut self.guarded(Phase::Compiling, || {
@@ -139,7 +165,11 @@ impl Connection {
             self.raw.prepare_cached(sql).map_err(SqlError::of)
         })?;
         let outcome = run(&mut compiled);
-        if self.guard.notes().is_recursive {
+        let is_single_use = {
+            let notes = self.guard.notes();
+            notes.is_recursive || notes.has_dated_plan
+        };
+        if is_single_use {
             // Only compiling it again tells that again.
             compiled.discard();
         }

@@ -1,10 +1,14 @@
 //! Client of one database.
 
+use std::marker::PhantomData;
+
 use quorate::{Applied, Client, ReadLevel, ReadOptions};
 use serde::de::DeserializeOwned;
 
-use crate::statement::Command;
-use crate::{Error, Output, SqlError, Sqlite, Statement, Value};
+use crate::rules::Rules;
+use crate::state::{STATE_QUERY, State, hash_migration};
+use crate::statement::{Command, Work};
+use crate::{Error, Output, RowsWatch, SqlError, Sqlite, Statement, Value};
 
 /// Client of one replicated database. Clones are cheap.
 ///
@@ -36,7 +40,8 @@ impl Database {
     /// transaction, which [`ReadLevel::after`] takes.
     ///
     /// # Errors
-    /// As [`Self::execute`].
+    /// As [`Self::execute`]. A statement with a requirement gets the error kind `Version` until
+    /// all hosts run 0.1.4.
     ///
     /// # Cancel safety
     /// Not safe to cancel: the write may still be applied, whole and at most once.
@@ -44,8 +49,15 @@ impl Database {
         &self,
         statements: impl Into<Vec<Statement>>,
     ) -> Result<Applied<Vec<Output>>, Error> {
-        let command = Command::Transaction(statements.into());
-        successful(self.log.propose(command.encode()).await?)
+        self.send(Command::transaction(statements.into())?).await
+    }
+
+    async fn send(&self, command: Command) -> Result<Applied<Vec<Output>>, Error> {
+        let version = match command.rules() {
+            Rules::First => 0,
+            later @ Rules::Second => later as u16,
+        };
+        successful(self.log.propose_since(version, command.encode()).await?)
     }
 
     /// Runs a statement that only reads, at the read level of the log's policy, and returns its
@@ -61,11 +73,7 @@ impl Database {
         sql: &str,
         params: Vec<Value>,
     ) -> Result<Vec<T>, Error> {
-        self.log
-            .query(&Statement::new(sql, params))
-            .await?
-            .reply?
-            .rows()
+        self.log.query(&checked(sql, params)?).await?.reply?.rows()
     }
 
     /// Runs such a statement at a [`ReadLevel`] of its own. Also returns the log index that it has read.
@@ -81,7 +89,32 @@ impl Database {
         sql: &str,
         params: Vec<Value>,
     ) -> Result<Applied<Output>, Error> {
-        successful(self.log.read(options, &Statement::new(sql, params)).await?)
+        successful(self.log.read(options, &checked(sql, params)?).await?)
+    }
+
+    /// Returns a watch on the rows of a query. The query runs again after each change of the
+    /// database, so keep it short.
+    pub fn watch<T: DeserializeOwned>(&self, sql: &str, params: Vec<Value>) -> RowsWatch<T> {
+        RowsWatch {
+            answers: checked(sql, params).map(|query| self.log.watch(&query)),
+            row: PhantomData,
+        }
+    }
+
+    /// Shrinks the database on all copies, as `VACUUM` does. Rows without an `INTEGER PRIMARY KEY`
+    /// may get other row ids.
+    ///
+    /// Other calls wait meanwhile, and each host needs room for two more copies of the database.
+    ///
+    /// # Errors
+    /// As [`Self::execute`]. The kind is `Version` until all hosts run 0.1.4.
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still be carried out. It is safe to repeat.
+    pub async fn vacuum(&self) -> Result<(), Error> {
+        self.send(Command::Since(Rules::Second, Work::Vacuum))
+            .await
+            .map(drop)
     }
 
     /// Applies those of the `migrations` that the database lacks. Any number of programs may do so at
@@ -94,24 +127,65 @@ impl Database {
     ///
     /// # Errors
     /// As [`Self::execute`]. The migrations before the one that has failed stay applied.
+    /// [`SqlError::Refused`] if the list differs from what was applied. A list that only lacks the
+    /// latest migrations succeeds, because an older program has such a list.
     ///
     /// # Cancel safety
     /// A cancelled call may still apply the migration that it has sent. It is safe to repeat.
     pub async fn migrate(&self, migrations: &[&str]) -> Result<(), Error> {
-        let version = self.read(ReadLevel::Linearizable, "PRAGMA user_version", Vec::new());
-        let applied = version
-            .await?
-            .reply
-            .rows::<usize>()?
-            .pop()
-            .unwrap_or_default();
-        for (number, script) in (1..).zip(migrations).skip(applied) {
-            let script = (*script).to_owned();
-            let command = Command::Migration { number, script };
-            self.log.propose(command.encode()).await?.reply?;
+        let mut state = self.state().await?;
+        if state.is_none() {
+            for (number, script) in (1..).zip(migrations).skip(self.applied().await?) {
+                let script = (*script).to_owned();
+                self.send(Command::Migration { number, script }).await?;
+            }
+            // A new log switches before its first command, and may have had another program's list.
+            state = self.state().await?;
+        }
+        let Some(state) = state else { return Ok(()) };
+        let hashes: Vec<_> = migrations.iter().copied().map(hash_migration).collect();
+        if state.migrations.starts_with(&hashes) && !state.has_foreign_version {
+            return Ok(());
+        }
+        let step = |index: usize| {
+            let earlier = hashes[..index].to_vec();
+            let script = migrations.get(index).map(|script| (*script).to_owned());
+            Command::Since(Rules::Second, Work::Migration { earlier, script })
+        };
+        let applied = self.applied().await?;
+        if applied >= migrations.len() {
+            self.send(step(migrations.len())).await?;
+        }
+        for index in applied..migrations.len() {
+            self.send(step(index)).await?;
         }
         Ok(())
     }
+
+    /// Returns the number of applied migrations.
+    async fn applied(&self) -> Result<usize, Error> {
+        let version = self.read(ReadLevel::Linearizable, "PRAGMA user_version", Vec::new());
+        Ok(version.await?.reply.rows()?.pop().unwrap_or_default())
+    }
+
+    /// Returns `None` under the first rules.
+    async fn state(&self) -> Result<Option<State>, Error> {
+        let output = match self
+            .read(ReadLevel::Linearizable, STATE_QUERY, Vec::new())
+            .await
+        {
+            Err(Error::Sql(SqlError::Refused(_))) => return Ok(None),
+            outcome => outcome?.reply,
+        };
+        let bytes: Vec<u8> = output.rows()?.pop().unwrap_or_default();
+        // If it has a later format, the hosts compare the list instead.
+        Ok(Some(postcard::from_bytes(&bytes).unwrap_or_default()))
+    }
+}
+
+fn checked(sql: &str, params: Vec<Value>) -> Result<Statement, SqlError> {
+    let statement = Statement::new(sql, params);
+    statement.check_params().map(|()| statement)
 }
 
 fn successful<T>(applied: Applied<Result<T, SqlError>>) -> Result<Applied<T>, Error> {

@@ -1,5 +1,7 @@
 //! Errors of statements and calls.
 
+use std::cell::Cell;
+
 use quorate::ClientError;
 use rusqlite::ffi;
 use serde::{Deserialize, Serialize};
@@ -38,17 +40,130 @@ pub enum SqlError {
     /// The disk or the memory of a host has failed a query. A write never gets this error.
     #[error("the database has failed on this host: {0}")]
     Host(String),
+    /// It has changed another number of rows than it [requires](crate::Statement::require_changes).
+    #[error("the statement at index {index} changes {actual} rows, but has to change {required}")]
+    #[non_exhaustive]
+    Changes {
+        /// Place of the statement in its transaction, from 0.
+        index: usize,
+        /// Number that it requires.
+        required: u64,
+        /// Number of rows that it would have changed.
+        actual: u64,
+    },
+    /// It no longer gives the rows that it [requires](crate::Statement::require_rows).
+    #[error("the query at index {index} no longer gives the rows that were read")]
+    #[non_exhaustive]
+    Conflict {
+        /// Place of the statement in its transaction, from 0.
+        index: usize,
+    },
+}
+
+/// Kind of constraint that a statement has violated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ConstraintKind {
+    /// `UNIQUE` or `PRIMARY KEY`.
+    Unique,
+    /// `NOT NULL`.
+    NotNull,
+    /// `CHECK`.
+    Check,
+    /// A foreign key.
+    ForeignKey,
+    /// The type of a column in a `STRICT` table.
+    Type,
+    /// Any other, such as `RAISE` in a trigger.
+    Other,
+}
+
+impl Error {
+    /// As [`SqlError::constraint`].
+    pub fn constraint(&self) -> Option<ConstraintKind> {
+        match self {
+            Self::Sql(error) => error.constraint(),
+            _ => None,
+        }
+    }
 }
 
 /// Reason for which a database that contradicts itself has failed.
 pub(crate) const MALFORMED: &str = "its file or one of its indexes is damaged";
 
-/// Forgets the system calls that have failed on this thread. Call it only while no error is pending.
+/// SQLite has one code for this, for a database at its largest size, and for a full disk.
+pub(crate) const USED_UP: &str =
+    "a table with `AUTOINCREMENT` has used up its row ids: lower its `seq` in `sqlite_sequence`";
+/// Start of the place that a message names at its end.
+const PLACE: &str = " (in ";
+
+thread_local! {
+    /// `true` if a write of this thread to a file has failed.
+    static HAS_FAILED_WRITE: Cell<bool> = const { Cell::new(false) };
+}
+
+pub(crate) fn on_failed_write() {
+    HAS_FAILED_WRITE.set(true);
+}
+
+/// Forgets the writes that have failed on this thread. Call it only while no error is pending.
 pub(crate) fn clear_system_error() {
-    errno::set_errno(errno::Errno(0));
+    HAS_FAILED_WRITE.set(false);
 }
 
 impl SqlError {
+    /// Returns the kind of the violated constraint, or `None` for any other error.
+    pub fn constraint(&self) -> Option<ConstraintKind> {
+        // Replies have a stored format, which holds only SQLite's message.
+        let Self::Constraint(text) = self else {
+            return None;
+        };
+        Some(match text.split_once(" constraint failed") {
+            Some(("UNIQUE", _)) => ConstraintKind::Unique,
+            Some(("NOT NULL", _)) => ConstraintKind::NotNull,
+            Some(("CHECK", _)) => ConstraintKind::Check,
+            Some(("FOREIGN KEY", _)) => ConstraintKind::ForeignKey,
+            _ if text.starts_with("cannot store ") && text.contains(" column ") => {
+                ConstraintKind::Type
+            }
+            _ => ConstraintKind::Other,
+        })
+    }
+
+    /// Returns the columns of the violated constraint, each as `table.column`. SQLite names none for
+    /// a `CHECK`, a foreign key, or an index on an expression.
+    pub fn columns(&self) -> Vec<&str> {
+        let parts = match (self, self.constraint()) {
+            (Self::Constraint(text), Some(ConstraintKind::Unique | ConstraintKind::NotNull)) => {
+                text.split_once(": ")
+            }
+            (Self::Constraint(text), Some(ConstraintKind::Type)) => text.split_once(" column "),
+            _ => None,
+        };
+        let list = parts.and_then(|(_, rest)| rest.split(PLACE).next());
+        let list = list.filter(|list| !list.starts_with("index '"));
+        list.map_or_else(Vec::new, |list| list.split(", ").collect())
+    }
+
+    pub(crate) fn into_host(self) -> Self {
+        match self {
+            Self::Host(_) => self,
+            other => Self::Host(other.to_string()),
+        }
+    }
+
+    /// Adds the place at which it has happened to the message.
+    pub(crate) fn within(mut self, place: &str) -> Self {
+        if let Self::Constraint(text)
+        | Self::Invalid(text)
+        | Self::Refused(text)
+        | Self::Limit(text) = &mut self
+        {
+            text.extend([PLACE, place, ")"]);
+        }
+        self
+    }
+
     /// Not a `From`, which would make the version of `rusqlite` a part of the interface.
     pub(crate) fn of(error: rusqlite::Error) -> Self {
         let (code, text) = match error {
@@ -64,9 +179,12 @@ impl SqlError {
         match code.extended_code & 0xff {
             ffi::SQLITE_CONSTRAINT => Self::Constraint(text),
             ffi::SQLITE_TOOBIG => Self::Limit(text),
-// SQLite has one code for this and for a full disk.
-ffi::SQLITE_FULL if errno::errno().0 == 0 => Self::Limit("a table with `AUTOINCREMENT` has used up its row ids: lower its `seq` in `sqlite_sequence`".into()),
-ffi::SQLITE_CORRUPT if !text.contains("schema") => Self::Host(MALFORMED.into()),
+            ffi::SQLITE_FULL if !HAS_FAILED_WRITE.get() => Self::Limit(USED_UP.into()),
+            // A statement can cause this, for example by deleting text that FTS5 has not indexed.
+            _ if code.extended_code == ffi::SQLITE_CORRUPT_VTAB => Self::Invalid(format!(
+                "a virtual table does not fit its contents: rebuild it ({text})"
+            )),
+            ffi::SQLITE_CORRUPT if !text.contains("schema") => Self::Host(MALFORMED.into()),
             ffi::SQLITE_ERROR
             | ffi::SQLITE_AUTH
             | ffi::SQLITE_MISMATCH

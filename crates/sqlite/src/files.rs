@@ -12,9 +12,11 @@ use crate::checksums::DatabaseChecksums;
 use crate::connection::with_stack_for;
 use crate::digest::quoted;
 use crate::machine::DATABASE;
+use crate::rules::Rules;
 use crate::snapshot::{copy_pages, write_pages};
+use crate::state::{State, hash_migration};
 use crate::writer::Writer;
-use crate::{Sqlite, rules};
+use crate::{Sqlite, portability, rules, schema};
 
 /// Writes the database in a [backup](Cluster::backup) as a plain SQLite `file`, which must not exist
 /// yet. `kind` is the name under which the hosts know [`Sqlite`]. It blocks on the disk.
@@ -40,22 +42,93 @@ pub fn export(backup: impl AsRef<Path>, kind: &str, file: impl AsRef<Path>) -> i
 ///
 /// # Errors
 /// Those of the file system, and `InvalidData` if the database is damaged or cannot be replicated.
+/// The message lists the tables, views and triggers that would fail later.
 pub fn import(file: impl AsRef<Path>, kind: &str, backup: impl AsRef<Path>) -> io::Result<()> {
-    let folder = TempDir::new_in(folder_of(backup.as_ref()))?;
+    import_file(file.as_ref(), kind, backup.as_ref(), None)
+}
+
+/// [Imports](import) a file that has had exactly these `migrations`, by whatever tool.
+/// [`migrate`](crate::Database::migrate) then runs only those behind them. Their number replaces the
+/// `user_version` in the backup.
+///
+/// # Errors
+/// As [`import`].
+pub fn import_migrated(
+    file: impl AsRef<Path>,
+    kind: &str,
+    backup: impl AsRef<Path>,
+    migrations: &[&str],
+) -> io::Result<()> {
+    import_file(file.as_ref(), kind, backup.as_ref(), Some(migrations))
+}
+
+fn import_file(
+    file: &Path,
+    kind: &str,
+    backup: &Path,
+    migrations: Option<&[&str]>,
+) -> io::Result<()> {
+    let folder = TempDir::new_in(folder_of(backup))?;
     let source = Connection::open_with_flags(file, OpenFlags::SQLITE_OPEN_READ_ONLY);
     let copy = folder.path().join(DATABASE);
     copy_pages(
         &source.map_err(io::Error::other)?,
         &mut Connection::open(&copy).map_err(io::Error::other)?,
     )?;
-    let machine = Sqlite::in_folder(folder.path(), 0, DatabaseChecksums::of_file(&copy)?)?;
-    with_stack_for(machine.writer.nested_bytes, || check(&machine.writer))
-        .map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
-    Cluster::backup_machine(&machine, kind, backup.as_ref()).map_err(io::Error::other)
+    let state = State {
+        rules: Rules::LATEST,
+        ..State::default()
+    };
+    let mut machine = Sqlite::in_folder(folder.path(), state, DatabaseChecksums::of_file(&copy)?)?;
+    with_stack_for(machine.writer.nested_bytes, || {
+        adopt(&mut machine.writer, migrations)
+    })
+    .map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
+    Cluster::backup_machine(&machine, kind, backup).map_err(io::Error::other)
 }
 
 pub(crate) fn folder_of(file: &Path) -> &Path {
     file.parent().unwrap_or(file)
+}
+
+/// Checks an imported database, and sets the state with which its log begins.
+fn adopt(
+    writer: &mut Writer,
+    migrations: Option<&[&str]>,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    if schema::checks_clock(&writer.connection)? {
+        writer.state.keeps_replaced_dates = true;
+        writer.reconnect()?;
+    }
+    if let Some(migrations) = migrations {
+        writer.set("user_version", i32::try_from(migrations.len())?)?;
+        writer.state.migrations = migrations.iter().copied().map(hash_migration).collect();
+    }
+    let findings = portability::findings(&writer.connection)?;
+    if !findings.is_empty() {
+        return Err(format!("change these before the import: {}", findings.join("; ")).into());
+    }
+    check(writer)?;
+    if writer.connection.own("PRAGMA user_version")? > 0 {
+        writer.state.has_foreign_version = migrations.is_none();
+    } else if writer
+        .connection
+        .guard
+        .notes()
+        .schema
+        .virtual_tables
+        .is_empty()
+    {
+        // If the first rules are enough, hosts of 0.1.3 can restore the backup, too.
+        let latest = std::mem::take(&mut writer.state);
+        let findings = writer
+            .reconnect()
+            .and_then(|()| portability::findings(&writer.connection));
+        if findings != Ok(Vec::new()) {
+            writer.state = latest;
+        }
+    }
+    Ok(())
 }
 
 /// Checks that a database has nothing that a write could not have put there.
@@ -67,19 +140,15 @@ fn check(writer: &Writer) -> Result<(), Box<dyn Error + Send + Sync>> {
     }
     writer.check_foreign_keys()?;
     if writer.connection.own("PRAGMA user_version")? < 0 {
-        return Err(
-            "set `PRAGMA user_version` to the number of migrations that are applied".into(),
-        );
+        return Err("its `user_version` is negative: import it with `import_migrated`".into());
     }
     let mut tables = database.prepare(
         "SELECT name, type, wr FROM pragma_table_list WHERE schema = 'main' AND type != 'view'",
     )?;
     for table in tables.query_map([], |row| <(String, String, bool)>::try_from(row))? {
         let (name, kind, is_without_rowid) = table?;
-        if kind != "table" {
-            return Err(format!("table {name:?}: {}", rules::VIRTUAL_TABLES).into());
-        }
-        if is_without_rowid {
+        // The rows of a virtual table are in ordinary tables.
+        if is_without_rowid || kind == "virtual" {
             continue;
         }
         // A column may have taken any of the names of the row id.

@@ -3,7 +3,8 @@
 //! Unlike rewriting the SQL, this also reaches parameters, defaults of columns, views and triggers.
 
 use std::cell::OnceCell;
-use std::sync::{Arc, Mutex};
+use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock, Mutex};
 
 use quorate::ApplyContext;
 use rusqlite::functions::{Context, FunctionFlags};
@@ -13,7 +14,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::connection::{Connection, VALUE_BYTES_MAX};
 use crate::guard::{Guard, lock, too_much_work};
-use crate::{SqlError, Value, rules};
+use crate::rules::Rules;
+use crate::state::State;
+use crate::{SqlError, Value, math, rules};
 
 /// Functions on time: their names, and those of the built-in ones that do the work.
 const ON_TIME: [(&str, &str); 10] = [
@@ -60,13 +63,43 @@ impl Sources {
     }
 }
 
-/// Replaces the functions of a connection, and returns what they draw on.
-pub(crate) fn replace(connection: &Connection) -> Result<Arc<Mutex<Sources>>> {
+/// Removes the functions and modules that the second rules do not list.
+#[allow(unsafe_code, reason = "rusqlite has no method that drops modules")]
+fn remove_unknown(raw: &rusqlite::Connection) -> Result<()> {
+    static KNOWN: LazyLock<BTreeSet<&str>> =
+        LazyLock::new(|| rules::KNOWN_FUNCTIONS.split(' ').collect());
+    let mut unknown = Vec::new();
+    raw.pragma_query(None, "function_list", |row| {
+        let name = row.get_ref(0)?.as_str()?;
+        if !KNOWN.contains(name) {
+            unknown.push((name.to_owned(), row.get::<_, i32>("narg")?));
+        }
+        Ok(())
+    })?;
+    for (name, arguments) in unknown {
+        raw.remove_function(name.as_str(), arguments.max(-1))?;
+    }
+    let mut kept = rules::KNOWN_MODULES.map(std::ffi::CStr::as_ptr).to_vec();
+    kept.push(std::ptr::null());
+    // SAFETY: The handle is open, and the list of strings ends with a null pointer.
+    unsafe { rusqlite::ffi::sqlite3_drop_modules(raw.handle(), kept.as_mut_ptr()) };
+    Ok(())
+}
+
+/// Gives the writer's connection the functions of its rules, which draw on `shared`.
+pub(crate) fn replace(
+    connection: &Connection,
+    state: &State,
+    shared: &Arc<Mutex<Sources>>,
+) -> Result<()> {
     type Function = dyn Fn(&Context<'_>, &Guard, &mut Sources) -> Result<Owned> + Send;
 
-    let shared = Arc::<Mutex<Sources>>::default();
+    if state.rules > Rules::First {
+        remove_unknown(&connection.raw)?;
+        math::define(&connection.raw)?;
+    }
     let define = |name: &str, arguments, function: Box<Function>| {
-        let (guard, sources) = (connection.guard.clone(), Arc::clone(&shared));
+        let (guard, sources) = (connection.guard.clone(), Arc::clone(shared));
         // Not marked as deterministic: an index on `date(column)` would break at the value 'now'.
         let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_INNOCUOUS;
         connection
@@ -82,23 +115,24 @@ pub(crate) fn replace(connection: &Connection) -> Result<Arc<Mutex<Sources>>> {
         Box::new(|_, _, sources| Ok(i64::from_le_bytes(sources.draw()).max(-i64::MAX).into())),
     )?;
     define("randomblob", 1, Box::new(random_blob))?;
-    for (name, built_in) in ON_TIME {
+    // Otherwise, the built-in functions get the time of the log from the VFS.
+    if state.rules == Rules::First || state.keeps_replaced_dates {
+        for (name, built_in) in ON_TIME {
+            define(
+                name,
+                -1,
+                Box::new(move |call, guard, sources| remembered(built_in, call, guard, sources)),
+            )?;
+        }
+    }
+    for (name, why) in state.rules.refused_functions() {
         define(
             name,
             -1,
-            Box::new(move |call, guard, sources| remembered(built_in, call, guard, sources)),
+            Box::new(move |_, guard, _| Err(guard.refuse(rules::refused_call(name, why)))),
         )?;
     }
-    for (name, why) in rules::FUNCTIONS {
-        let refusal =
-            move || SqlError::Refused(format!("a write cannot call `{name}`, because {why}"));
-        define(
-            name,
-            -1,
-            Box::new(move |_, guard, _| Err(guard.refuse(refusal()))),
-        )?;
-    }
-    Ok(shared)
+    Ok(())
 }
 
 fn random_blob(call: &Context<'_>, guard: &Guard, sources: &mut Sources) -> Result<Owned> {
@@ -167,8 +201,7 @@ fn on_time(name: &str, call: &Context<'_>, guard: &Guard, sources: &Sources) -> 
     let mut expressions = vec!["?"; arguments.len()];
     for (place, argument) in arguments.iter_mut().enumerate().skip(times.start) {
         if place >= times.end && is_one_of(*argument, &["localtime", "utc"]) {
-            let why = "'localtime' and 'utc' depend on the time zone of each host: name an offset, such as '+2 hours'";
-            return Err(guard.refuse(rules::refused(why)));
+            return Err(guard.refuse(rules::refused(rules::TIME_ZONE)));
         }
         if place < times.end
             && (is_one_of(*argument, &["now"]) || is_one_of(*argument, &SUBSECONDS))
@@ -182,7 +215,7 @@ fn on_time(name: &str, call: &Context<'_>, guard: &Guard, sources: &Sources) -> 
             &format!("SELECT {name}({})", expressions.join(",")),
             &arguments,
         )? {
-            Value::Null => Owned::Null,
+            Value::Null | Value::Named(_) | Value::Invalid(_) => Owned::Null,
             Value::Integer(integer) => integer.into(),
             Value::Real(real) => real.into(),
             Value::Text(text) => text.into(),

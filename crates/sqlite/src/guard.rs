@@ -1,11 +1,14 @@
 //! State that SQLite's callbacks share with the code that runs a statement.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 
+use crate::rules::Rules;
+use crate::schema::{DATE_FUNCTIONS, Schema};
 use crate::{SqlError, rules};
 
 /// Number of steps of SQLite's virtual machine between two looks at the budget.
@@ -18,13 +21,14 @@ pub(crate) enum Budget {
     /// A query runs on one copy, so it can use a clock.
     Query { until: Instant },
     /// A write has to get the same verdict on every copy.
-    Write { steps: u64, wal: WalLimit },
+    Write { steps: u64, wal: Option<WalLimit> },
 }
 
 /// Limit that ends a write long after it has grown too much, but before it has filled the disk.
 ///
 /// The exact growth is known only at its end. The write-ahead log differs between copies, so its
-/// limit is so high that the exact one is exceeded on all of them.
+/// limit is so high that the exact one is exceeded on all of them. The second rules let SQLite
+/// count the pages instead, because a write that fails late could get either error here.
 pub(crate) struct WalLimit {
     pub(crate) file: Arc<PathBuf>,
     pub(crate) growth_max: u64,
@@ -58,7 +62,11 @@ pub(crate) enum Phase {
 
 /// Notes on the statement that runs.
 #[derive(Default)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Notes {
+    pub(crate) rules: Rules,
+    /// Empty for a reader, and under the first rules.
+    pub(crate) schema: Schema,
     pub(crate) phase: Phase,
     pub(crate) budget: Option<Budget>,
     /// First rule or limit that it has broken.
@@ -66,6 +74,40 @@ pub(crate) struct Notes {
     pub(crate) is_recursive: bool,
     /// `true` if the transaction may have changed what SQLite has read from the schema.
     pub(crate) changes_schema: bool,
+    /// `true` if the client's statement is itself a `PRAGMA`.
+    pub(crate) is_pragma: bool,
+    /// `true` if its plan may depend on the time at which it was compiled.
+    pub(crate) has_dated_plan: bool,
+    /// `true` if the connection may remember something that a new one would not know.
+    pub(crate) is_spent: bool,
+    /// Within a migration of the second rules: the tables that it has changed, in lower case.
+    pub(crate) migrated_tables: Option<BTreeSet<String>>,
+}
+
+impl Notes {
+    fn on_action(&mut self, action: AuthAction<'_>) {
+        match action {
+            AuthAction::Function { function_name } if self.schema.has_samples => {
+                self.has_dated_plan |= DATE_FUNCTIONS.contains(&function_name)
+                    || function_name.starts_with("current_");
+            }
+            AuthAction::Read { table_name, .. } => {
+                self.is_spent |= self.schema.is_virtual(table_name)
+            }
+            AuthAction::Insert { table_name }
+            | AuthAction::Update { table_name, .. }
+            | AuthAction::Delete { table_name }
+            | AuthAction::AlterTable { table_name, .. }
+            | AuthAction::DropTable { table_name }
+            | AuthAction::DropIndex { table_name, .. } => {
+                self.is_spent |= self.schema.is_virtual(table_name);
+                if let Some(tables) = &mut self.migrated_tables {
+                    tables.insert(table_name.to_ascii_lowercase());
+                }
+            }
+            _ => {}
+        }
+    }
 }
 
 /// Handle to the notes of one connection.
@@ -89,6 +131,7 @@ impl Guard {
 
     pub(crate) fn authorize(&self, context: &AuthContext<'_>) -> Authorization {
         let mut notes = self.notes();
+        notes.on_action(context.action);
         if notes.phase == Phase::Own {
             return Authorization::Allow;
         }
@@ -101,8 +144,8 @@ impl Guard {
             }
             _ => {}
         }
-        let is_query = matches!(notes.budget, Some(Budget::Query { .. }));
-        let Err(why) = rules::check_action(context, is_query) else {
+
+        let Err(why) = rules::check_action(context, &notes) else {
             return Authorization::Allow;
         };
         notes.refusal.get_or_insert(why);
@@ -123,8 +166,10 @@ impl Guard {
             }),
             Some(Budget::Write { steps, wal }) => {
                 *steps = steps.saturating_sub(spent);
-                (*steps == 0 || (spent >= STEPS_PER_LOOK.into() && wal.is_exceeded()))
-                    .then(too_much_work)
+                (*steps == 0
+                    || (spent >= STEPS_PER_LOOK.into()
+                        && wal.as_mut().is_some_and(WalLimit::is_exceeded)))
+                .then(too_much_work)
             }
             None => None,
         };

@@ -7,13 +7,15 @@ use std::{fmt, io};
 
 use bytes::Bytes;
 use quorate::{
-    ApplyContext, ClusterMachine, DiskMachine, LogContext, MalformedSnapshot, QueryView,
-    StateMachine,
+    ApplyContext, ClusterMachine, DiskMachine, Encoding, LogContext, MalformedSnapshot, QueryView,
+    RequestError, StateMachine,
 };
 
 use crate::checksums::{DAMAGED, DatabaseChecksums, USUAL_PAGE_BYTES};
 use crate::readers::Readers;
+use crate::rules::Rules;
 use crate::snapshot::{Snapshot, write_pages};
+use crate::state::{STATE_QUERY, State};
 use crate::statement::Command;
 use crate::vfs::{Vfs, with_time};
 use crate::writer::Writer;
@@ -37,11 +39,11 @@ pub struct Sqlite {
 impl Sqlite {
     pub(crate) fn in_folder(
         folder: &Path,
-        digest: u64,
+        state: State,
         checksums: DatabaseChecksums,
     ) -> io::Result<Self> {
         let vfs = Vfs::new(folder.join(DATABASE), checksums)?;
-        let writer = vfs.unless_damaged(Writer::open(&vfs, digest));
+        let writer = vfs.unless_damaged(Writer::open(&vfs, state));
         Ok(Self {
             writer: writer.map_err(|error| match error {
                 SqlError::Host(why) => io::Error::other(why),
@@ -50,6 +52,15 @@ impl Sqlite {
             readers: Readers::new(Arc::clone(&vfs)),
             vfs,
             failure: None,
+        })
+    }
+
+    /// Answers the one query that is not for SQLite.
+    fn answer_on_state(&self, query: &Statement) -> Option<Output> {
+        let state = &self.writer.state;
+        (query.sql == STATE_QUERY && state.rules > Rules::First).then(|| Output {
+            values: vec![vec![state.encode().into()]],
+            ..Output::default()
         })
     }
 }
@@ -63,6 +74,10 @@ impl StateMachine for Sqlite {
         let reply =
             command.and_then(|command| with_time(at.time, || self.writer.apply(at, &command)));
         let reply = self.vfs.unless_damaged(reply);
+        if std::mem::take(&mut self.writer.has_new_schema) {
+            // An open connection notices no new statistics, and its `EXPLAIN` no new schema.
+            self.readers = Readers::new(Arc::clone(&self.vfs));
+        }
         if let Err(failure @ SqlError::Host(_)) = &reply {
             self.failure = Some(failure.to_string());
         }
@@ -76,8 +91,41 @@ impl StateMachine for Sqlite {
     }
 
     fn adds_data(&self, command: &[u8]) -> bool {
-        let removes = |statement: &Statement| statement.begins_with(&["delete", "drop"]);
-        !matches!(Command::decode(command), Some(Command::Transaction(all)) if all.iter().all(removes))
+        Command::decode(command).is_none_or(|command| command.adds_data())
+    }
+
+    fn check_command(&self, command: &[u8]) -> Result<(), RequestError> {
+        let rules = self.writer.state.rules;
+        // A host of an older version would halt at it.
+        if rules < Rules::LATEST
+            && Command::decode(command).is_some_and(|command| command.rules() > rules)
+        {
+            return Err(RequestError::NOT_SWITCHED);
+        }
+        Ok(())
+    }
+
+    fn command_version(&self) -> u16 {
+        // After the switch, the members need not tell each other their versions.
+        if self.writer.state.rules < Rules::LATEST {
+            Self::LATEST_VERSION
+        } else {
+            1
+        }
+    }
+
+    fn version_in_use(&self) -> u16 {
+        self.writer.state.rules as u16
+    }
+
+    fn switch_in(&self, command: &[u8]) -> Option<u16> {
+        Encoding::switch_in(command)
+    }
+
+    fn apply_switch(&mut self, _: ApplyContext, _: u16) {
+        if let Err(failure) = self.vfs.unless_damaged(self.writer.switch()) {
+            self.failure = Some(failure.to_string());
+        }
     }
 
     fn halted(&self) -> Option<&str> {
@@ -86,7 +134,11 @@ impl StateMachine for Sqlite {
     }
 
     fn snapshot(&self) -> Snapshot {
-        Snapshot::new(self.readers.view(), Arc::clone(&self.vfs), self.digest())
+        Snapshot::new(
+            self.readers.view(),
+            Arc::clone(&self.vfs),
+            self.writer.state.clone(),
+        )
     }
 
     fn restore(_: &mut dyn Iterator<Item = Bytes>) -> Result<Self, MalformedSnapshot> {
@@ -96,7 +148,7 @@ impl StateMachine for Sqlite {
     }
 
     fn digest(&self) -> u64 {
-        self.writer.digest
+        self.writer.state.digest
     }
 }
 
@@ -104,13 +156,22 @@ impl ClusterMachine for Sqlite {
     type Query = Statement;
     type Answer = Result<Output, SqlError>;
 
+    const LATEST_VERSION: u16 = Rules::LATEST as u16;
+    const SWITCHES_BY_ITSELF: bool = true;
+
     fn answer_query(&self, query: Statement) -> Self::Answer {
+        if let Some(answer) = self.answer_on_state(&query) {
+            return Ok(answer);
+        }
         self.readers
             .view()?
             .answer(&query, self.writer.nested_bytes)
     }
 
-    fn view_for(&self, _: &Statement) -> Option<QueryView<Statement, Self::Answer>> {
+    fn view_for(&self, query: &Statement) -> Option<QueryView<Statement, Self::Answer>> {
+        if query.sql == STATE_QUERY {
+            return None;
+        }
         let view = self.readers.view();
         let nested_bytes = self.writer.nested_bytes;
         Some(Box::new(move |query| view?.answer(&query, nested_bytes)))
@@ -120,12 +181,12 @@ impl ClusterMachine for Sqlite {
 impl DiskMachine for Sqlite {
     fn open(_: &LogContext, folder: &Path) -> io::Result<Self> {
         let file = folder.join(DATABASE);
-        let (digest, checksums) = if file.try_exists()? {
+        let (state, checksums) = if file.try_exists()? {
             closed::read(&file)?
         } else {
-            (0, DatabaseChecksums::new(USUAL_PAGE_BYTES))
+            (State::default(), DatabaseChecksums::new(USUAL_PAGE_BYTES))
         };
-        Self::in_folder(folder, digest, checksums)
+        Self::in_folder(folder, state, checksums)
     }
 
     fn load(
@@ -133,17 +194,17 @@ impl DiskMachine for Sqlite {
         folder: &Path,
         chunks: &mut dyn Iterator<Item = Bytes>,
     ) -> io::Result<Self> {
-        let (digest, checksums) = write_pages(chunks, &File::create_new(folder.join(DATABASE))?)?;
-        Self::in_folder(folder, digest, checksums)
+        let (state, checksums) = write_pages(chunks, &File::create_new(folder.join(DATABASE))?)?;
+        Self::in_folder(folder, state, checksums)
     }
 
     fn close(self) -> io::Result<()> {
-        let digest = self.digest();
+        let state = self.writer.state.clone();
         let vfs = Arc::clone(&self.vfs);
         // The last connection moves the write-ahead log into the database, which changes checksums.
         drop(self);
         vfs.unless_damaged(Ok(())).map_err(io::Error::other)?;
-        closed::write(&vfs.file, digest, &vfs.checksums)
+        closed::write(&vfs.file, &state, &vfs.checksums)
     }
 }
 

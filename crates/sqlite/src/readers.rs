@@ -3,10 +3,13 @@
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use rusqlite::config::DbConfig;
+
 use crate::connection::{Connection, Room, with_stack_for};
 use crate::guard::{Budget, QUERY_TIME_MAX, lock};
+use crate::rules::Rules;
 use crate::vfs::Vfs;
-use crate::{Output, SqlError, Statement, rules};
+use crate::{Output, SqlError, Statement, math, rules};
 
 /// Largest result of a query, in bytes.
 const RESULT_BYTES_MAX: usize = 32 << 20;
@@ -45,6 +48,9 @@ impl Readers {
     fn open(&self) -> rusqlite::Result<Connection> {
         let connection = Connection::open(&self.vfs, false)?;
         connection.raw.pragma_update(None, "query_only", true)?;
+        // No query is stored, so it needs no former rules.
+        connection.guard.notes().rules = Rules::LATEST;
+        math::define(&connection.raw)?;
         Ok(connection)
     }
 }
@@ -64,6 +70,12 @@ impl View {
         let connection = self.connection;
         let until = Instant::now() + QUERY_TIME_MAX;
         connection.guard.notes().budget = Some(Budget::Query { until });
+        // A write is planned without the values of its parameters.
+        let stable_plans = DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG;
+        connection
+            .raw
+            .set_db_config(stable_plans, query.needs_plan_of_write())
+            .map_err(SqlError::of)?;
         let output = connection.compile(query, |compiled| {
             if !compiled.readonly() && compiled.is_explain() == 0 {
                 return Err(rules::refused("a query cannot write: use `execute`"));

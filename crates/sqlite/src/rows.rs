@@ -1,8 +1,11 @@
 //! Results of statements, and their way into the types of a program.
 
+use std::cell::Cell;
+
 use serde::de::value::{Error as RowError, MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, Error as _, IntoDeserializer, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, forward_to_deserialize_any};
+use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{Error, Value};
 
@@ -27,25 +30,54 @@ impl Output {
     /// # Errors
     /// [`Error::Row`] if a row does not fit.
     pub fn rows<T: DeserializeOwned>(&self) -> Result<Vec<T>, Error> {
-        let columns = &self.columns;
-        let rows = self
-            .values
-            .iter()
-            .map(|values| T::deserialize(Row { columns, values }));
-        rows.collect::<Result<_, _>>()
-            .map_err(|error| Error::Row(error.to_string()))
+        let rows = self.values.iter().map(|values| {
+            let current = &Cell::new(None);
+            T::deserialize(Row {
+                columns: &self.columns,
+                values,
+                current,
+            })
+            .map_err(|error| {
+                let why = error.to_string();
+                match current.get().and_then(|index| self.columns.get(index)) {
+                    Some(column) => Error::Row(format!("column {column:?}: {why}")),
+                    None => Error::Row(why),
+                }
+            })
+        });
+        rows.collect()
+    }
+
+    /// Returns a hash of the values of all rows. Commands store it, so it must never change.
+    pub(crate) fn hash_rows(&self) -> [u8; 16] {
+        // Only values that no query gives fail, and no rows are encoded as nothing.
+        xxh3_128(&postcard::to_allocvec(&self.values).unwrap_or_default()).to_le_bytes()
     }
 }
 
 struct Row<'a> {
     columns: &'a [String],
     values: &'a [Value],
+    /// Index of the column that is being read, which an error names.
+    current: &'a Cell<Option<usize>>,
 }
 
 impl<'a> Row<'a> {
+    fn each_column(&self) -> impl Iterator<Item = Column<'a>> {
+        let mut values = self.values.iter().enumerate();
+        std::iter::from_fn(move || {
+            let next = values.next();
+            self.current.set(next.map(|(index, _)| index));
+            next.map(|(_, value)| Column(value))
+        })
+    }
+
     fn only_column(&self) -> Result<Column<'a>, RowError> {
         match self.values {
-            [value] => Ok(Column(value)),
+            [value] => {
+                self.current.set(Some(0));
+                Ok(Column(value))
+            }
             _ => Err(RowError::custom(
                 "it has several columns: use a tuple or a struct",
             )),
@@ -67,7 +99,11 @@ impl<'de> Deserializer<'de> for Row<'_> {
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, RowError> {
         let names = self.columns.iter().map(String::as_str);
-        MapDeserializer::new(names.zip(self.values.iter().map(Column))).deserialize_any(visitor)
+        let fields = self
+            .each_column()
+            .zip(names)
+            .map(|(column, name)| (name, column));
+        MapDeserializer::new(fields).deserialize_any(visitor)
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, RowError> {
@@ -82,7 +118,7 @@ impl<'de> Deserializer<'de> for Row<'_> {
         _: usize,
         visitor: V,
     ) -> Result<V::Value, RowError> {
-        SeqDeserializer::new(self.values.iter().map(Column)).deserialize_any(visitor)
+        SeqDeserializer::new(self.each_column()).deserialize_any(visitor)
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
@@ -142,6 +178,7 @@ impl<'de> Deserializer<'de> for Column<'_> {
             Value::Real(real) => visitor.visit_f64(*real),
             Value::Text(text) => visitor.visit_str(text),
             Value::Blob(bytes) => visitor.visit_bytes(bytes),
+            Value::Named(_) | Value::Invalid(_) => Err(RowError::custom("it is a parameter")),
         }
     }
 

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! head = version 1 (u8) | digest (u64) | length of the pages (u64)      little-endian, one chunk
+//!      | version 2 (u8) | the same two | state (postcard)               from the second rules on
 //! ```
 //! Pages are copied as they are. A dump or `VACUUM INTO` could renumber row ids.
 
@@ -20,9 +21,10 @@ use crate::checksums::DatabaseChecksums;
 use crate::connection::Connection;
 use crate::files::folder_of;
 use crate::readers::View;
+use crate::rules::Rules;
+use crate::state::State;
 use crate::vfs::Vfs;
 
-const VERSION: u8 = 1;
 const HEAD_BYTES: usize = 17;
 /// Bytes after which a loaded file is synced. Gigabytes at once would hold up the syncs of journals.
 const SYNC_EVERY: usize = 16 << 20;
@@ -32,7 +34,7 @@ pub struct Snapshot {
     /// The state, until it is copied.
     view: Option<Result<View, SqlError>>,
     source: Arc<Vfs>,
-    digest: u64,
+    state: State,
     head: Option<Bytes>,
     /// The pages. They are copied at once, because the write-ahead log grows as long as a view is open.
     copy: Option<CopiedPages>,
@@ -76,11 +78,11 @@ impl CopiedPages {
 }
 
 impl Snapshot {
-    pub(crate) const fn new(view: Result<View, SqlError>, source: Arc<Vfs>, digest: u64) -> Self {
+    pub(crate) const fn new(view: Result<View, SqlError>, source: Arc<Vfs>, state: State) -> Self {
         Self {
             view: Some(view),
             source,
-            digest,
+            state,
             head: None,
             copy: None,
         }
@@ -89,8 +91,13 @@ impl Snapshot {
     fn copy(&mut self) -> io::Result<&mut CopiedPages> {
         if let Some(view) = self.view.take() {
             let copy = CopiedPages::new(&view.map_err(io::Error::other)?, &self.source)?;
-            let numbers = [self.digest, copy.vfs.checksums.pages.length()].map(u64::to_le_bytes);
-            self.head = Some([&[VERSION], numbers.as_flattened()].concat().into());
+            let numbers =
+                [self.state.digest, copy.vfs.checksums.pages.length()].map(u64::to_le_bytes);
+            let (version, state) = match self.state.rules {
+                Rules::First => (1, Vec::new()),
+                Rules::Second => (2, self.state.encode()),
+            };
+            self.head = Some([&[version], numbers.as_flattened(), &state].concat().into());
             self.copy = Some(copy);
         }
         let copy = self.copy.as_mut();
@@ -136,19 +143,23 @@ pub(crate) fn copy_pages(
     }
 }
 
-/// Writes the pages of a snapshot to an empty file. Returns the digest, and the file's checksums.
+/// Writes the pages of a snapshot to an empty file. Returns the state, and the file's checksums.
 pub(crate) fn write_pages(
     chunks: &mut dyn Iterator<Item = Bytes>,
     file: &File,
-) -> io::Result<(u64, DatabaseChecksums)> {
+) -> io::Result<(State, DatabaseChecksums)> {
     let invalid = |why| io::Error::new(io::ErrorKind::InvalidData, why);
     let mut head = chunks.next().unwrap_or_default();
-    if head.len() != HEAD_BYTES || head.get_u8() != VERSION {
-        return Err(invalid(
-            "it is no snapshot of a database, or that of a later version",
-        ));
+    let unknown = || invalid("it is no snapshot of a database, or that of a later version");
+    if head.len() < HEAD_BYTES {
+        return Err(unknown());
     }
-    let digest = head.get_u64_le();
+    let rest = head.split_off(HEAD_BYTES);
+    let state = match (head.get_u8(), head.get_u64_le()) {
+        (1, digest) if rest.is_empty() => State::of_digest(digest),
+        (2, _) => postcard::from_bytes(&rest).map_err(|_| unknown())?,
+        _ => return Err(unknown()),
+    };
     let mut chunks = chunks.peekable();
     let checksums = DatabaseChecksums::for_header(chunks.peek().map_or(&[], |first| first));
     let pages = &checksums.pages;
@@ -164,5 +175,5 @@ pub(crate) fn write_pages(
     if pages.length() != head.get_u64_le() {
         return Err(invalid("the snapshot is incomplete"));
     }
-    Ok((digest, checksums))
+    Ok((state, checksums))
 }

@@ -1,24 +1,127 @@
 //! Statements, and the commands in which the log stores them.
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::ser::{Error, SerializeStruct};
+use serde::{Deserialize, Serialize, Serializer};
 
-use crate::Value;
+use crate::rules::Rules;
+use crate::tokens::tokens;
+use crate::{Output, SqlError, Value, parameters};
 
-/// One SQL statement with the values of its parameters, in their order.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+/// Start of a query that has to get the plan that it would get within a write.
+pub(crate) const PLAN_AS_WRITE: &str = "/* plan as a write */";
+
+/// One SQL statement with the values of its parameters.
+///
+/// A statement with a requirement, or with wrong parameters, cannot be serialized.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
 pub struct Statement {
     pub(crate) sql: String,
     pub(crate) params: Vec<Value>,
+    /// A command stores them apart, so that a statement keeps its format.
+    #[serde(skip)]
+    pub(crate) requirements: Requirements,
+    /// What is wrong with the parameters.
+    #[serde(skip)]
+    fault: Option<Box<SqlError>>,
+}
+
+/// What a statement has to result in, or its transaction fails.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Requirements {
+    pub(crate) changes: Option<u64>,
+    /// [`Output::hash_rows`].
+    pub(crate) rows: Option<[u8; 16]>,
+}
+
+impl Requirements {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Checks the result of the statement with this index, and removes rows that the client has.
+    pub(crate) fn check(&self, index: usize, output: &mut Output) -> Result<(), SqlError> {
+        if let Some(required) = self.changes.filter(|required| *required != output.changes) {
+            return Err(SqlError::Changes {
+                index,
+                required,
+                actual: output.changes,
+            });
+        }
+        if let Some(required) = self.rows {
+            if required != output.hash_rows() {
+                return Err(SqlError::Conflict { index });
+            }
+            output.values = Vec::new();
+        }
+        Ok(())
+    }
+}
+
+impl Serialize for Statement {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.check_params().map_err(Error::custom)?;
+        if !self.requirements.is_empty() {
+            return Err(Error::custom(
+                "only a transaction takes a statement with a requirement",
+            ));
+        }
+        let mut fields = serializer.serialize_struct("Statement", 2)?;
+        fields.serialize_field("sql", &self.sql)?;
+        fields.serialize_field("params", &self.params)?;
+        fields.end()
+    }
 }
 
 impl Statement {
-    /// Creates a statement. [`params!`](crate::params) makes the values.
+    /// Creates a statement. [`params!`](crate::params) makes the values, by position or by name.
+    /// If they do not fit, the call that gets the statement fails.
     pub fn new(sql: impl Into<String>, params: Vec<Value>) -> Self {
+        let sql = sql.into();
+        let (params, fault) = match parameters::in_order(&sql, params) {
+            Ok(params) => (params, None),
+            Err(fault) => (Vec::new(), Some(Box::new(fault))),
+        };
         Self {
-            sql: sql.into(),
+            sql,
             params,
+            requirements: Requirements::default(),
+            fault,
         }
+    }
+
+    /// Lets the transaction fail with [`SqlError::Changes`] unless this statement
+    /// [changes](Output::changes) exactly `count` rows.
+    #[must_use]
+    pub const fn require_changes(mut self, count: u64) -> Self {
+        self.requirements.changes = Some(count);
+        self
+    }
+
+    /// Lets the transaction fail with [`SqlError::Conflict`] unless this query gives the rows that
+    /// were `read`, in the same order. Give a query for several rows an `ORDER BY`.
+    ///
+    /// Only a hash of the rows is sent, and the result of the statement has no rows.
+    #[must_use]
+    pub fn require_rows(mut self, read: &Output) -> Self {
+        self.requirements.rows = Some(read.hash_rows());
+        self
+    }
+
+    pub(crate) fn check_params(&self) -> Result<(), SqlError> {
+        self.fault.as_deref().cloned().map_or(Ok(()), Err)
+    }
+
+    /// Returns `true` for a query that explains a write, or that a write will repeat.
+    pub(crate) fn needs_plan_of_write(&self) -> bool {
+        let writes = || {
+            tokens(&self.sql).any(|token| {
+                ["into", "update", "delete", "create"]
+                    .iter()
+                    .any(|word| token.is(word))
+            })
+        };
+        self.sql.starts_with(PLAN_AS_WRITE) || (self.begins_with(&["explain"]) && writes())
     }
 
     /// Returns `true` if its first word is one of these.
@@ -51,6 +154,9 @@ impl Statement {
 }
 
 /// Entry of the log. A later version may only add variants at the end.
+///
+/// The first two variants name no rules, and follow those that are in force at their log index. So
+/// a client can send them without knowing whether the log has switched, as that of 0.1.3 does.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Command {
     Transaction(Vec<Statement>),
@@ -59,9 +165,63 @@ pub(crate) enum Command {
         number: i64,
         script: String,
     },
+    /// Work that needs these rules.
+    Since(Rules, Work),
+}
+
+/// What only the second rules and later ones can do.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Work {
+    /// Statements, and the requirements of each.
+    Transaction(Vec<Statement>, Vec<Requirements>),
+    /// Compares the hashes of the `earlier` migrations, and runs the next unless it has run.
+    Migration {
+        earlier: Vec<u64>,
+        script: Option<String>,
+    },
+    Vacuum,
 }
 
 impl Command {
+    pub(crate) fn transaction(mut statements: Vec<Statement>) -> Result<Self, SqlError> {
+        statements.iter().try_for_each(Statement::check_params)?;
+        if statements
+            .iter()
+            .all(|statement| statement.requirements.is_empty())
+        {
+            return Ok(Self::Transaction(statements));
+        }
+        let requirements = statements
+            .iter_mut()
+            .map(|statement| std::mem::take(&mut statement.requirements))
+            .collect();
+        Ok(Self::Since(
+            Rules::Second,
+            Work::Transaction(statements, requirements),
+        ))
+    }
+
+    /// Returns the first rules that know this command.
+    pub(crate) const fn rules(&self) -> Rules {
+        match self {
+            Self::Transaction(_) | Self::Migration { .. } => Rules::First,
+            Self::Since(rules, _) => *rules,
+        }
+    }
+
+    /// Returns `false` if it may run on a full disk.
+    pub(crate) fn adds_data(&self) -> bool {
+        let only = |all: &[Statement], words: &[&str]| {
+            all.iter().all(|statement| statement.begins_with(words))
+        };
+        match self {
+            Self::Transaction(all) => !only(all, &["delete", "drop"]),
+            Self::Since(_, Work::Transaction(all, _)) => !only(all, &["delete", "drop", "select"]),
+            Self::Since(_, Work::Migration { script, .. }) => script.is_some(),
+            Self::Migration { .. } | Self::Since(_, Work::Vacuum) => true,
+        }
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         postcard::to_allocvec(self)
             .expect("these types serialize without failing")
@@ -71,14 +231,20 @@ impl Command {
     /// Returns the length of all its SQL, in bytes.
     pub(crate) fn sql_bytes(&self) -> usize {
         match self {
-            Self::Transaction(statements) => {
+            Self::Transaction(statements) | Self::Since(_, Work::Transaction(statements, _)) => {
                 statements.iter().map(|statement| statement.sql.len()).sum()
             }
             Self::Migration { script, .. } => script.len(),
+            Self::Since(_, Work::Migration { script, .. }) => {
+                script.as_ref().map_or(0, String::len)
+            }
+            Self::Since(_, Work::Vacuum) => 0,
         }
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        postcard::from_bytes(bytes).ok()
+        postcard::from_bytes(bytes)
+            .ok()
+            .filter(|command| !matches!(command, Self::Since(Rules::First, _)))
     }
 }

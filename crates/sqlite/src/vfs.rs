@@ -23,6 +23,7 @@ use rusqlite::ffi::{self, SQLITE_OK, sqlite3_file, sqlite3_io_methods, sqlite3_v
 
 use crate::SqlError;
 use crate::checksums::{Checksums, DAMAGED, DatabaseChecksums, RawFile};
+use crate::error::on_failed_write;
 
 /// SQLite's own VFS. `unix-excl` keeps other processes out, and saves the system calls for locks.
 const BASE: &CStr = if cfg!(unix) { c"unix-excl" } else { c"win32" };
@@ -45,6 +46,11 @@ pub(crate) fn with_time<T>(time: Timestamp, work: impl FnOnce() -> T) -> T {
     }
     let _reset = Reset(LOG_TIME.replace(Some(time)));
     work()
+}
+
+/// Returns `true` within [`with_time`].
+pub(crate) fn has_log_time() -> bool {
+    LOG_TIME.get().is_some()
 }
 
 fn unique_number() -> u64 {
@@ -181,12 +187,7 @@ const fn result_of(code: c_int) -> Result<(), c_int> {
 impl OpenFile<'_> {
     /// Returns SQLite's code for the outcome of `work`.
     fn checked(&self, work: impl FnOnce(&Checksums) -> Result<(), c_int>) -> c_int {
-        // Waiting for a lock can set `errno`, by which `SqlError::of` knows a full disk.
-        let before = errno::errno();
         let outcome = work(self.shared.unwrap_or(&self.private));
-        if outcome.is_ok() {
-            errno::set_errno(before);
-        }
         outcome.err().unwrap_or(SQLITE_OK)
     }
 }
@@ -210,6 +211,7 @@ impl RawFile for OpenFile<'_> {
         let start = data.as_ptr().cast();
         // SAFETY: The base file is open, and the data has this length.
         result_of(unsafe { call!(self.base, xWrite, start, length, offset.cast_signed()) })
+            .inspect_err(|_| on_failed_write())
     }
 
     fn on_damage(&self) -> c_int {

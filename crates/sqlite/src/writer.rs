@@ -2,6 +2,9 @@
 //!
 //! A result may depend only on the command and on the contents of the file. So nothing that SQLite
 //! remembers in a connection may outlast a command: another copy may just have opened its own.
+//!
+//! FTS5 and R-tree keep statements, pages and counters that nothing resets. So under the second
+//! rules, a command that has used them, or has changed the schema, ends its connection.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -14,22 +17,27 @@ use rusqlite::limits::Limit;
 use rusqlite::{Batch, OptionalExtension};
 
 use crate::connection::{Connection, Room, VALUE_BYTES_MAX, with_stack_for};
-use crate::digest::Changes;
-use crate::error::MALFORMED;
+use crate::digest::{Changes, quoted};
+use crate::error::{MALFORMED, clear_system_error};
 use crate::functions::{self, Sources};
 use crate::guard::{Budget, Phase, WalLimit, lock, too_much_work};
-use crate::statement::Command;
+use crate::rules::Rules;
+use crate::schema::{self, Schema};
+use crate::state::State;
+use crate::statement::{Command, Requirements, Work};
 use crate::vfs::Vfs;
-use crate::{Output, SqlError, Statement, Value, rules};
+use crate::{Output, SqlError, Statement, Value, rules, time_zone};
 
-// These four decide the results of stored commands, so they must never change.
+// These five decide the results of stored commands, so they must never change.
 
 /// Largest number of steps of a transaction. A migration gets one more for each byte of the database.
 const STEPS_MAX: u64 = 50_000_000;
 /// Largest growth by a transaction, in bytes. A migration may also double the database.
 const GROWTH_MAX: u64 = 256 << 20;
 /// Largest size of the results of a transaction, which its session stores, in bytes.
-const RESULT_BYTES_MAX: usize = 1 << 20;
+pub(crate) const RESULT_BYTES_MAX: usize = 1 << 20;
+/// Largest size of the rows that a statement requires, in bytes.
+const REQUIRED_BYTES_MAX: usize = 32 << 20;
 /// Largest value in a recursive statement. An endless one could copy it millions of times.
 const RECURSIVE_BYTES_MAX: i32 = 64 << 10;
 
@@ -42,15 +50,19 @@ const WAL_LOOK_EVERY: u64 = 64;
 
 pub(crate) struct Writer {
     pub(crate) connection: Connection,
-    /// Hash of all committed changes.
-    pub(crate) digest: u64,
-    changes: Arc<Mutex<Changes>>,
+    vfs: Arc<Vfs>,
+    pub(crate) state: State,
+    /// `true` if the schema or its statistics may have changed. The machine resets it.
+    pub(crate) has_new_schema: bool,
+    /// `max_page_count` of the connection, once it is set.
+    pages_max: Option<u64>,
+    pub(crate) changes: Arc<Mutex<Changes>>,
     sources: Arc<Mutex<Sources>>,
     page_bytes: u64,
     /// Length of the SQL in the schema that a statement can draw in.
     pub(crate) nested_bytes: usize,
     /// Size of the database.
-    bytes: u64,
+    pub(crate) bytes: u64,
     wal: Arc<PathBuf>,
     /// Length of that file after the last attempt to empty it.
     wal_left: u64,
@@ -58,17 +70,19 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    pub(crate) fn open(vfs: &Arc<Vfs>, digest: u64) -> Result<Self, SqlError> {
-        let connection = Connection::open(vfs, true).map_err(SqlError::of)?;
-        let sources = functions::replace(&connection).map_err(SqlError::of)?;
+    pub(crate) fn open(vfs: &Arc<Vfs>, state: State) -> Result<Self, SqlError> {
+        let sources = Arc::default();
         let changes = Arc::default();
-        configure(&connection, Arc::clone(&changes)).map_err(SqlError::of)?;
+        let connection = connect(vfs, &state, &sources, &changes)?;
         let mut wal = vfs.file.as_os_str().to_owned();
         wal.push("-wal");
         let mut this = Self {
             page_bytes: connection.own("PRAGMA page_size")?.unsigned_abs(),
             connection,
-            digest,
+            vfs: Arc::clone(vfs),
+            state,
+            has_new_schema: false,
+            pages_max: None,
             changes,
             sources,
             nested_bytes: 0,
@@ -79,7 +93,36 @@ impl Writer {
         };
         this.bytes = this.measure()?;
         this.nested_bytes = this.measure_schema()?;
+        if this.state.keeps_replaced_dates {
+            // A copy may have stored this state before it could look at the schema.
+            this.reconnect()?;
+        }
         Ok(this)
+    }
+
+    /// Replaces the connection by one that is like that of a restarted copy.
+    pub(crate) fn reconnect(&mut self) -> Result<(), SqlError> {
+        let mut replace = || {
+            // The former one closes last. Otherwise, it would empty the write-ahead log.
+            self.connection = connect(&self.vfs, &self.state, &self.sources, &self.changes)?;
+            if self.state.keeps_replaced_dates && !schema::checks_clock(&self.connection)? {
+                self.state.keeps_replaced_dates = false;
+                return self.reconnect();
+            }
+            self.pages_max = None;
+            self.nested_bytes = self.measure_schema()?;
+            Ok(())
+        };
+        // The command may be committed, so no error may say that it has changed nothing.
+        replace().map_err(SqlError::into_host)
+    }
+
+    /// Puts the second rules in force.
+    pub(crate) fn switch(&mut self) -> Result<(), SqlError> {
+        self.state.rules = Rules::Second;
+        // Until the new connection has looked at the schema.
+        self.state.keeps_replaced_dates = true;
+        with_stack_for(self.nested_bytes, || self.reconnect())
     }
 
     fn measure(&self) -> Result<u64, SqlError> {
@@ -99,13 +142,41 @@ impl Writer {
         command: &Command,
     ) -> Result<Vec<Output>, SqlError> {
         *lock(&self.sources) = Sources::of(at);
+        clear_system_error();
         self.limit_wal()?;
-        let outcome = with_stack_for(self.nested_bytes + command.sql_bytes(), || match command {
-            Command::Transaction(statements) => self.commit(0, |this| this.run_all(statements)),
-            Command::Migration { number, script } => {
-                self.migrate(*number, script).map(|()| Vec::new())
+        with_stack_for(self.nested_bytes + command.sql_bytes(), || {
+            let outcome = self.dispatch(command);
+            if self.state.rules == Rules::First || matches!(outcome, Err(SqlError::Host(_))) {
+                return outcome;
             }
-        });
+            let notes = self.connection.guard.notes();
+            // A statement that fails to compile may have opened a virtual table without a report.
+            let is_doubtful = outcome.is_err() && !notes.schema.virtual_tables.is_empty();
+            let is_spent = notes.is_spent || is_doubtful;
+            drop(notes);
+            if is_spent {
+                self.reconnect()?;
+            }
+            outcome.map_err(rules::explain)
+        })
+    }
+
+    fn dispatch(&mut self, command: &Command) -> Result<Vec<Output>, SqlError> {
+        let no_output = |()| Vec::new();
+        let outcome = match command {
+            _ if command.rules() > self.state.rules => Err(rules::refused(
+                "the database has not switched to the rules of this command",
+            )),
+            Command::Transaction(statements) => self.transact(statements, &[]),
+            Command::Migration { number, script } => self.migrate(*number, script).map(no_output),
+            Command::Since(_, Work::Transaction(statements, requirements)) => {
+                self.transact(statements, requirements)
+            }
+            Command::Since(_, Work::Migration { earlier, script }) => self
+                .migrate_checked(earlier, script.as_deref())
+                .map(no_output),
+            Command::Since(_, Work::Vacuum) => self.vacuum().map(no_output),
+        };
         match outcome {
             // Rare statements let SQLite damage an index, on all copies alike. Halting would be for good.
             Err(SqlError::Host(why)) if why == MALFORMED && self.has_sound_pages() => Err(
@@ -123,32 +194,103 @@ impl Writer {
             .raw
             .pragma_query(None, "quick_check", |row| {
                 let finding: String = row.get(0)?;
-                is_sound &= finding == "ok" || finding.starts_with("wrong # of entries in index");
+                is_sound &= match self.state.rules {
+                    Rules::First => {
+                        finding == "ok" || finding.starts_with("wrong # of entries in index")
+                    }
+                    // Findings on pages begin so. Statements can cause the others.
+                    Rules::Second => !finding.starts_with("*** in database"),
+                };
                 Ok(())
             });
         is_sound && checked.is_ok()
     }
 
+    fn transact(
+        &mut self,
+        statements: &[Statement],
+        requirements: &[Requirements],
+    ) -> Result<Vec<Output>, SqlError> {
+        if self.state.rules > Rules::First && self.may_see_former_changes(statements) {
+            // Nothing else sets that count to zero.
+            self.reconnect()?;
+        }
+        self.commit(0, |this| this.run_all(statements, requirements))
+    }
+
+    /// Returns `true` if `changes()` could give the count of an earlier command.
+    fn may_see_former_changes(&self, statements: &[Statement]) -> bool {
+        let sets_count = |statement: &Statement| {
+            statement.begins_with(&["insert", "update", "delete", "replace"])
+        };
+        let first_call = statements
+            .iter()
+            .position(|statement| schema::calls_changes(&statement.sql));
+        let is_early = first_call.is_some_and(|index| !statements[..index].iter().any(sets_count));
+        is_early || self.connection.guard.notes().schema.calls_changes
+    }
+
+    /// Writes the database anew, without its free pages.
+    fn vacuum(&mut self) -> Result<(), SqlError> {
+        self.reconnect()?;
+        self.connection.guard.notes().is_spent = true;
+        self.has_new_schema = true;
+        self.connection.own("VACUUM")?;
+        self.bytes = self.measure().map_err(SqlError::into_host)?;
+        let mut changes = lock(&self.changes);
+        changes.begin(self.state.digest);
+        changes.add(b"VACUUM");
+        self.state.digest = changes.digest;
+        // Only this shortens the file. If a query is in the way, a later checkpoint does.
+        let emptied = self.connection.own("PRAGMA wal_checkpoint(TRUNCATE)");
+        emptied.map(drop).map_err(SqlError::into_host)
+    }
+
+    /// Lets SQLite fail a statement at the page with which the database exceeds its limit. Returns
+    /// that limit, which is rounded up so that it seldom has to be set.
+    fn limit_pages(&mut self, bytes_max: u64) -> Result<u64, SqlError> {
+        let bytes_max = bytes_max.next_multiple_of(1 << 20);
+        let pages = bytes_max / self.page_bytes;
+        if self.pages_max != Some(pages) {
+            self.set("max_page_count", pages.cast_signed())?;
+            self.pages_max = Some(pages);
+        }
+        Ok(bytes_max)
+    }
+
+    /// Lets the temporary tables of a migration grow as much as the database may.
+    pub(crate) fn limit_temporary_tables(&self) -> Result<(), SqlError> {
+        let pages = (self.bytes + GROWTH_MAX) / 4096;
+        self.connection.own("PRAGMA temp.page_size = 4096")?;
+        self.connection
+            .own(&format!("PRAGMA temp.max_page_count = {pages}"))
+            .map(drop)
+    }
+
     /// Does `work` as one transaction. Its limits are higher by `extra` steps and bytes.
-    fn commit<T>(
+    pub(crate) fn commit<T>(
         &mut self,
         extra: u64,
         work: impl FnOnce(&Self) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
+        let has_first_rules = self.state.rules == Rules::First;
+        let mut bytes_max = self.bytes + GROWTH_MAX + extra;
+        if !has_first_rules {
+            bytes_max = self.limit_pages(bytes_max)?;
+        }
         let connection = &self.connection;
-        let bytes_max = self.bytes + GROWTH_MAX + extra;
         // A transaction has each page at most once in that file.
-        let wal = WalLimit {
+        let wal = has_first_rules.then(|| WalLimit {
             file: Arc::clone(&self.wal),
             growth_max: bytes_max / 4 * 5,
             first_length: None,
-        };
+        });
         connection.guard.notes().budget = Some(Budget::Write {
             steps: STEPS_MAX + extra,
             wal,
         });
         connection.forget_last_insert();
-        lock(&self.changes).begin(self.digest);
+        lock(&self.changes).begin(self.state.digest);
         connection.own("BEGIN")?;
         let outcome = work(self).and_then(|result| {
             let bytes = self.measure()?;
@@ -164,7 +306,9 @@ impl Writer {
             connection.own("ROLLBACK")?;
         }
         let changes_schema = std::mem::take(&mut connection.guard.notes().changes_schema);
-        if changes_schema {
+        self.has_new_schema |= changes_schema;
+        connection.guard.notes().is_spent |= changes_schema;
+        if changes_schema && has_first_rules {
             // The order of triggers and indexes, and the statistics, are then those of a new connection.
             connection.raw.flush_prepared_statement_cache();
             self.set("writable_schema", "RESET")?;
@@ -172,26 +316,42 @@ impl Writer {
         }
         let (result, bytes) = outcome?;
         self.bytes = bytes;
-        self.digest = lock(&self.changes).digest;
+        self.state.digest = lock(&self.changes).digest;
         Ok(result)
     }
 
-    fn set(&self, pragma: &str, value: impl rusqlite::ToSql) -> Result<(), SqlError> {
+    pub(crate) fn set(&self, pragma: &str, value: impl rusqlite::ToSql) -> Result<(), SqlError> {
         self.connection
             .raw
             .pragma_update(None, pragma, value)
             .map_err(SqlError::of)
     }
 
-    fn run_all(&self, statements: &[Statement]) -> Result<Vec<Output>, SqlError> {
+    fn run_all(
+        &self,
+        statements: &[Statement],
+        requirements: &[Requirements],
+    ) -> Result<Vec<Output>, SqlError> {
         let mut room = Room::new(RESULT_BYTES_MAX);
-        let outputs = statements.iter().map(|statement| {
-            let output = self.connection.compile(statement, |compiled| {
-                self.run(compiled, &statement.params, &mut room)
+        let outputs = statements.iter().enumerate().map(|(index, statement)| {
+            let required = requirements.get(index).copied().unwrap_or_default();
+            // Required rows are not sent back.
+            let mut own_room = required.rows.map(|_| Room::new(REQUIRED_BYTES_MAX));
+            let room = own_room.as_mut().unwrap_or(&mut room);
+            let mut output = self.connection.compile(statement, |compiled| {
+                let mut output = self.run(compiled, &statement.params, room)?;
+                if self.state.rules > Rules::First
+                    && output.changes > 0
+                    && (compiled.readonly() || !statement.is_about_rows())
+                {
+                    // A virtual table has written for itself.
+                    output.changes = 0;
+                }
+                Ok(output)
             })?;
+            required.check(index, &mut output)?;
             if self.connection.guard.notes().changes_schema {
-                self.connection.raw.flush_prepared_statement_cache();
-                self.check_columns()?;
+                self.after_schema_change()?;
             }
             Ok(output)
         });
@@ -202,7 +362,7 @@ impl Writer {
         Ok(outputs)
     }
 
-    fn run(
+    pub(crate) fn run(
         &self,
         compiled: &mut rusqlite::Statement<'_>,
         params: &[Value],
@@ -236,6 +396,34 @@ impl Writer {
         Ok(output)
     }
 
+    /// Follows a statement that may have changed the schema.
+    pub(crate) fn after_schema_change(&self) -> Result<(), SqlError> {
+        let connection = &self.connection;
+        connection.raw.flush_prepared_statement_cache();
+        if self.state.rules == Rules::First {
+            return self.check_columns();
+        }
+        let is_migration = connection.guard.notes().migrated_tables.is_some();
+        for database in ["main"].into_iter().chain(is_migration.then_some("temp")) {
+            let tables = format!(
+                "SELECT name FROM {database}.sqlite_schema WHERE type = 'table' AND instr(sql, ':4')"
+            );
+            for [table] in connection.texts(&tables)? {
+                let columns = connection
+                    .texts(&format!("PRAGMA {database}.table_info({})", quoted(&table)))?;
+                rules::check_columns(
+                    &columns
+                        .into_iter()
+                        .map(|[_, name]| name)
+                        .collect::<Vec<_>>(),
+                )?;
+            }
+        }
+        let schema = Schema::read(connection)?;
+        connection.guard.notes().schema = schema;
+        Ok(())
+    }
+
     /// Checks the names of all columns, after a statement that may have made a table.
     fn check_columns(&self) -> Result<(), SqlError> {
         const COLUMNS: &str = "SELECT columns.name FROM sqlite_schema AS tables, pragma_table_info(tables.name) AS columns \
@@ -250,7 +438,7 @@ impl Writer {
         rules::check_columns(&names().map_err(SqlError::of)?)
     }
 
-    fn migrate(&mut self, number: i64, script: &str) -> Result<(), SqlError> {
+    pub(crate) fn migrate(&mut self, number: i64, script: &str) -> Result<(), SqlError> {
         let next = self.connection.own("PRAGMA user_version")? + 1;
         if number < next {
             return Ok(());
@@ -258,6 +446,9 @@ impl Writer {
             return Err(SqlError::Refused(format!(
                 "migration {next} has to come before {number}"
             )));
+        }
+        if self.state.rules > Rules::First {
+            return self.run_migration(number, script);
         }
         rules::check_text(script)?;
         // Otherwise, replacing a table by a new one would delete all rows that refer to it.
@@ -286,12 +477,14 @@ impl Writer {
     }
 
     pub(crate) fn check_foreign_keys(&self) -> Result<(), SqlError> {
+        self.check_keys_by("PRAGMA main.foreign_key_check")
+    }
+
+    pub(crate) fn check_keys_by(&self, pragma: &str) -> Result<(), SqlError> {
         let first = self
             .connection
             .raw
-            .query_row("PRAGMA main.foreign_key_check", [], |row| {
-                row.get::<_, String>(0)
-            });
+            .query_row(pragma, [], |row| row.get::<_, String>(0));
         match first.optional().map_err(SqlError::of)? {
             Some(table) => Err(SqlError::Constraint(format!(
                 "FOREIGN KEY constraint failed in table {table:?}"
@@ -319,6 +512,25 @@ impl Writer {
         }
         Ok(())
     }
+}
+
+fn connect(
+    vfs: &Arc<Vfs>,
+    state: &State,
+    sources: &Arc<Mutex<Sources>>,
+    changes: &Arc<Mutex<Changes>>,
+) -> Result<Connection, SqlError> {
+    let connection = Connection::open(vfs, true).map_err(SqlError::of)?;
+    functions::replace(&connection, state, sources).map_err(SqlError::of)?;
+    configure(&connection, Arc::clone(changes)).map_err(SqlError::of)?;
+    if state.rules > Rules::First {
+        time_zone::hide()?;
+        let schema = Schema::read(&connection)?;
+        let mut notes = connection.guard.notes();
+        notes.rules = state.rules;
+        notes.schema = schema;
+    }
+    Ok(connection)
 }
 
 fn configure(connection: &Connection, changes: Arc<Mutex<Changes>>) -> rusqlite::Result<()> {

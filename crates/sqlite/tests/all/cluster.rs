@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::hosts::{databases_in, until};
 
-async fn start(hosts: u64) -> (TestCluster, Database) {
+pub(crate) async fn start(hosts: u64) -> (TestCluster, Database) {
     let cluster = TestCluster::start(hosts, |host| host.machine_on_disk::<Sqlite>("sqlite"));
     let cluster = cluster.await.unwrap();
     let database = Database::new(

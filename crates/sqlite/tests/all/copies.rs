@@ -39,6 +39,9 @@ pub(crate) fn command(statements: &[&str]) -> Vec<u8> {
     postcard::to_allocvec(&(0_u8, statements)).unwrap()
 }
 
+/// The command of `Database::vacuum`.
+pub(crate) const VACUUM: &[u8] = b"\x02\x01\x02";
+
 pub(crate) struct Copies {
     pub(crate) running: Sqlite,
     pub(crate) folder: TempDir,
@@ -53,6 +56,19 @@ impl Copies {
             folder,
             position: 0,
         };
+        this.migrate(1, schema).unwrap();
+        this
+    }
+
+    /// Does the same under the second rules.
+    pub(crate) fn switched(schema: &str) -> Self {
+        let folder = TempDir::new().unwrap();
+        let mut this = Self {
+            running: open(folder.path()),
+            folder,
+            position: 0,
+        };
+        this.running.apply_switch(at(0), 2);
         this.migrate(1, schema).unwrap();
         this
     }

@@ -187,6 +187,7 @@ fn stored_checksums_have_the_documented_format() {
         b"\x01\x00\x80\x20\x80\x20\x01",
         &sum,
         b"\x01\x80\x20\0\0",
+        &[0; 5],
     ]
     .concat();
     golden.extend(xxh3_64(&golden).to_le_bytes());

@@ -1,16 +1,21 @@
 //! Tests of the machine alone, in a cluster, and on real processes.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod calls;
 mod cluster;
 mod copies;
 #[cfg(unix)]
 mod damage;
 mod hosts;
 mod large;
+mod migrations;
 #[path = "../../../quorate/examples/heal/ports.rs"]
 mod ports;
+mod random;
+mod second_rules;
 #[path = "../../examples/tenants.rs"]
 #[allow(dead_code, unreachable_pub, reason = "it is a program of its own")]
 mod tenants;
 mod transfers;
 mod traps;
+mod update;

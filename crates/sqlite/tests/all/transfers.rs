@@ -36,18 +36,39 @@ async fn transfer(database: Database, progress: Arc<Progress>) -> Vec<i64> {
     while !progress.is_over.load(Ordering::Relaxed) {
         let id = progress.next.fetch_add(1, Ordering::Relaxed);
         let (payer, receiver, amount) = (id % 5, id / 5 % 5, id % 97);
-        let add = "UPDATE accounts SET balance = balance + ? WHERE id = ?";
-        let outcome = database.transaction([
+        let record = || {
             Statement::new(
                 "INSERT INTO transfers (id, payer, receiver, amount) VALUES (?, ?, ?, ?)",
                 params![id, payer, receiver, amount],
-            ),
-            Statement::new(add, params![amount, receiver]),
-            Statement::new(add, params![-amount, payer]),
-        ]);
-        match outcome.await {
+            )
+        };
+        let outcome = if id % 2 == 0 || payer == receiver {
+            let add = "UPDATE accounts SET balance = balance + ? WHERE id = ?";
+            database
+                .transaction([
+                    record(),
+                    Statement::new(add, params![amount, receiver]),
+                    Statement::new(add, params![-amount, payer]),
+                ])
+                .await
+        } else {
+            // It writes what it has computed, so a missed conflict changes the sum.
+            database
+                .transact(|reads| async move {
+                    let mut statements = vec![record()];
+                    for (account, change) in [(payer, -amount), (receiver, amount)] {
+                        let read = "SELECT balance FROM accounts WHERE id = ?";
+                        let balance = reads.query::<i64>(read, params![account]).await?[0];
+                        let set = "UPDATE accounts SET balance = ? WHERE id = ?";
+                        statements.push(Statement::new(set, params![balance + change, account]));
+                    }
+                    Ok(statements)
+                })
+                .await
+        };
+        match outcome {
             Ok(_) => acknowledged.push(id),
-            Err(Error::Sql(SqlError::Constraint(_))) => {}
+            Err(Error::Sql(SqlError::Constraint(_) | SqlError::Conflict { .. })) => {}
             Err(error) => panic!("transfer {id}: {error}"),
         }
         let total = database.query::<i64>("SELECT sum(balance) FROM accounts", params![]);

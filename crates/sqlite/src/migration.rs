@@ -1,0 +1,237 @@
+//! Migrations under the second rules, which take scripts as tools and `.dump` write them.
+
+use std::collections::BTreeSet;
+
+use rusqlite::config::DbConfig;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::connection::Room;
+use crate::digest::quoted;
+use crate::guard::lock;
+use crate::schema::module_of;
+use crate::state::hash_migration;
+use crate::tokens::{starts_like, statements, tokens};
+use crate::writer::{RESULT_BYTES_MAX, Writer};
+use crate::{SqlError, Statement, rules};
+
+/// Length of the SQL that an error quotes, in characters.
+const QUOTED_MAX: usize = 60;
+const TABLES: &str = "SELECT name FROM sqlite_schema WHERE type = 'table'";
+
+/// Meaning of a statement within a migration.
+enum Step {
+    Run,
+    /// The migration does that anyway, or has no need of it.
+    Skip,
+    /// `.dump` writes a virtual table straight into the schema, and its data as ordinary tables.
+    Declare(DumpedTable),
+    /// Those data are complete.
+    EndDump,
+}
+
+struct DumpedTable {
+    name: String,
+    sql: String,
+}
+
+impl Step {
+    fn of(sql: &str) -> Self {
+        const KINDS: [&str; 5] = ["deferred", "immediate", "exclusive", "transaction", ";"];
+        let mut words = tokens(sql);
+        let Some(first) = words.next() else {
+            return Self::Skip;
+        };
+        if first.is("pragma") {
+            let name = words.find(|word| !word.names(&["main", "."]));
+            return match name {
+                Some(name) if name.names(&["writable_schema"]) => Self::EndDump,
+                Some(name) if name.names(&["foreign_keys", "foreign_key_check", "optimize"]) => {
+                    Self::Skip
+                }
+                _ => Self::Run,
+            };
+        }
+        // After a forgotten semicolon, the next statement must not be skipped, too.
+        if (first.names(&["begin", "commit", "end"]) && words.all(|word| word.names(&KINDS)))
+            || starts_like(
+                sql,
+                "CREATE TABLE IF NOT EXISTS sqlite_sequence(name, seq);",
+            )
+        {
+            return Self::Skip;
+        }
+        DumpedTable::of(sql).map_or(Self::Run, Self::Declare)
+    }
+}
+
+impl DumpedTable {
+    fn of(insert: &str) -> Option<Self> {
+        const FORM: &str = "INSERT INTO sqlite_schema (type, name, tbl_name, rootpage, sql) VALUES ('table', ?, ?, 0, ?);";
+        let mut words = tokens(insert);
+        let mut values = Vec::new();
+        for wanted in tokens(FORM) {
+            let word = words.next()?;
+            if wanted.is("?") {
+                values.push(word.string()?);
+            } else if !(word.is(wanted.text)
+                || (wanted.is("sqlite_schema") && word.is("sqlite_master")))
+            {
+                return None;
+            }
+        }
+        let [name, _, sql] = <[String; 3]>::try_from(values).ok()?;
+        starts_like(&sql, "CREATE VIRTUAL TABLE").then_some(Self { name, sql })
+    }
+}
+
+impl Writer {
+    /// Checks the hashes of the `earlier` migrations, and runs the one behind them if it is due.
+    pub(crate) fn migrate_checked(
+        &mut self,
+        earlier: &[u64],
+        script: Option<&str>,
+    ) -> Result<(), SqlError> {
+        let mut list = earlier.to_vec();
+        list.extend(script.map(hash_migration));
+        let applied = self.connection.own("PRAGMA user_version")?.unsigned_abs() as usize;
+        self.state.check_migrations(&list, applied)?;
+        match script {
+            Some(script) => self.migrate((list.len() as u64).cast_signed(), script)?,
+            None => list.truncate(applied),
+        }
+        // Of migrations that were only counted, the first list tells the hashes.
+        for hash in list.into_iter().skip(self.state.migrations.len()) {
+            self.record_migration(hash);
+        }
+        self.state.has_foreign_version = false;
+        Ok(())
+    }
+
+    fn record_migration(&mut self, hash: u64) {
+        self.state.migrations.push(hash);
+        self.state.digest = xxh3_64_with_seed(&hash.to_le_bytes(), self.state.digest);
+    }
+
+    /// Runs the migration that is due, on a connection of its own. Its temporary tables and its
+    /// settings end with that connection.
+    pub(crate) fn run_migration(&mut self, number: i64, script: &str) -> Result<(), SqlError> {
+        let in_migration = |error: SqlError| error.within(&format!("migration {number}"));
+        rules::check_text(script).map_err(in_migration)?;
+        self.reconnect()?;
+        // Otherwise, replacing a table by a new one would delete all rows that refer to it.
+        self.set("foreign_keys", false)?;
+        self.limit_temporary_tables()?;
+        self.connection.guard.notes().changes_schema = true;
+        self.connection.guard.notes().migrated_tables = Some(BTreeSet::new());
+        self.commit(self.bytes, |this| {
+            let former_tables = this.connection.texts(TABLES)?;
+            let mut room = Room::new(RESULT_BYTES_MAX);
+            let mut dumped = Vec::new();
+            for (count, (offset, sql)) in (1..).zip(statements(script)) {
+                this.run_step(sql, &mut dumped, &mut room).map_err(|error| {
+                    let line = 1 + script[..offset].matches('\n').count();
+                    let words = sql.split_ascii_whitespace().collect::<Vec<_>>().join(" ");
+                    rules::explain(error).within(&format!("migration {number}, statement {count}, line {line}: {words:.QUOTED_MAX$}"))
+                })?;
+            }
+            this.declare(&mut dumped).map_err(in_migration)?;
+            this.check_migrated_keys(&former_tables).map_err(in_migration)?;
+            lock(&this.changes).read_schema(&this.connection)?;
+            this.set("user_version", number)
+        })?;
+        if self.state.migrations.len() as u64 + 1 == number.unsigned_abs() {
+            self.record_migration(hash_migration(script));
+        }
+        Ok(())
+    }
+
+    fn run_step(
+        &self,
+        sql: &str,
+        dumped: &mut Vec<DumpedTable>,
+        room: &mut Room,
+    ) -> Result<(), SqlError> {
+        match Step::of(sql) {
+            Step::Skip => {}
+            Step::Declare(table) => {
+                rules::check_module(&module_of(&table.sql))?;
+                dumped.push(table);
+            }
+            Step::EndDump => self.declare(dumped)?,
+            Step::Run => {
+                let statement = Statement::new(sql, Vec::new());
+                self.connection
+                    .compile(&statement, |compiled| self.run(compiled, &[], room))?;
+                if !statement.is_about_rows() {
+                    self.after_schema_change()?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds virtual tables whose data exist already to the schema, and checks them.
+    fn declare(&self, dumped: &mut Vec<DumpedTable>) -> Result<(), SqlError> {
+        let raw = &self.connection.raw;
+        for DumpedTable { name, sql } in dumped.drain(..) {
+            let insert = || {
+                raw.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, false)?;
+                raw.pragma_update(None, "writable_schema", true)?;
+                raw.execute(
+                    "INSERT INTO sqlite_schema VALUES ('table', ?1, ?1, 0, ?2)",
+                    [&name, &sql],
+                )?;
+                raw.pragma_update(None, "writable_schema", "RESET")?;
+                raw.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;
+                raw.prepare(&format!("SELECT * FROM main.{}", quoted(&name)))?;
+                raw.query_row(
+                    &format!("PRAGMA main.quick_check({})", quoted(&name)),
+                    [],
+                    |row| row.get::<_, String>(0),
+                )
+            };
+            let verdict = match insert() {
+                // The script has caused that, on all copies.
+                Err(error)
+                    if error.sqlite_error_code() == Some(rusqlite::ErrorCode::DatabaseCorrupt) =>
+                {
+                    error.to_string()
+                }
+                outcome => outcome.map_err(SqlError::of)?,
+            };
+            if verdict != "ok" {
+                return Err(SqlError::Invalid(format!(
+                    "the dump of table {name:?} is wrong: {verdict}"
+                )));
+            }
+            self.after_schema_change()?;
+        }
+        Ok(())
+    }
+
+    /// Checks the foreign keys of the tables that a migration has changed, and of their children.
+    fn check_migrated_keys(&self, former_tables: &[[String; 1]]) -> Result<(), SqlError> {
+        let connection = &self.connection;
+        let tables = connection.texts(TABLES)?;
+        let mut changed = connection
+            .guard
+            .notes()
+            .migrated_tables
+            .take()
+            .unwrap_or_default();
+        let new_tables = tables.iter().filter(|table| !former_tables.contains(table));
+        changed.extend(new_tables.map(|[name]| name.to_ascii_lowercase()));
+        let is_changed = |table: &str| changed.contains(&table.to_ascii_lowercase());
+        for [table] in &tables {
+            let keys =
+                connection.texts(&format!("PRAGMA main.foreign_key_list({})", quoted(table)))?;
+            if keys
+                .iter()
+                .any(|[_, _, parent]| is_changed(table) || is_changed(parent))
+            {
+                self.check_keys_by(&format!("PRAGMA main.foreign_key_check({})", quoted(table)))?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,181 @@
+//! Migrations as tools write them, their lists, and imported files.
+
+use quorate::LogSpec;
+use quorate_sqlite::{Database, Error, SqlError, import, import_migrated, params};
+
+use crate::cluster::start;
+use crate::copies::Copies;
+
+const FAMILY: &str = "CREATE TABLE t (id INTEGER PRIMARY KEY);
+    CREATE TABLE child (id REFERENCES T ON DELETE CASCADE);
+    INSERT INTO t VALUES (1); INSERT INTO child VALUES (1)";
+
+#[test]
+fn transactions_pragmas_and_temporary_tables_end_with_their_migration() {
+    let mut copies = Copies::switched(FAMILY);
+    let script = "\u{feff}PRAGMA foreign_keys=ON; BEGIN IMMEDIATE TRANSACTION; -- it's; a comment
+        CREATE TEMP TABLE [kept;] AS SELECT *, 'a;''b' FROM t; DROP TABLE t;;
+        CREATE TABLE t (id INTEGER PRIMARY KEY, a); INSERT INTO t SELECT * FROM `kept;`;
+        CREATE TEMP TRIGGER stop BEFORE DELETE ON t BEGIN
+            SELECT CASE WHEN 1 THEN RAISE(ABORT, 'no') END; END;
+        PRAGMA main.foreign_key_check; COMMIT; /* ; */";
+    let error = copies
+        .migrate(2, &format!("{script}\nDELETE  FROM t"))
+        .unwrap_err();
+    assert_eq!(
+        error.to_string(),
+        "no (in migration 2, statement 10, line 7: DELETE FROM t)"
+    );
+    copies.execute("INSERT INTO child VALUES (9)").unwrap_err();
+    copies.migrate(2, script).unwrap();
+    assert_eq!(
+        copies.rows::<String>("SELECT a FROM t JOIN child USING (id)"),
+        ["a;'b"]
+    );
+    copies.execute("SELECT * FROM [kept;]").unwrap_err();
+    copies.execute("DELETE FROM t").unwrap();
+    assert_eq!(copies.rows::<i64>("SELECT count(*) FROM child"), [0]);
+}
+
+#[test]
+fn a_migration_cannot_break_a_foreign_key_or_the_schema() {
+    let mut copies = Copies::switched(FAMILY);
+    let declare = |sql| {
+        format!(
+            "INSERT INTO sqlite_schema(type,name,tbl_name,rootpage,sql)VALUES('table','f','f',0,'CREATE VIRTUAL TABLE {sql}');"
+        )
+    };
+    for script in [
+        "DELETE FROM t",
+        "DROP TABLE t",
+        "UPDATE child SET id = 2; ALTER TABLE child RENAME TO other",
+        "ALTER TABLE t ADD parent DEFAULT 5 REFERENCES t",
+        "PRAGMA legacy_alter_table = ON; ALTER TABLE t RENAME TO u",
+        "BEGIN\nCREATE TABLE u (a)",
+        "BEGIN; ROLLBACK",
+        "PRAGMA user_version = 9",
+        "PRAGMA writable_schema = ON; DELETE FROM sqlite_schema",
+        "CREATE TEMP TABLE u AS SELECT id, id, id, id, id, id FROM t",
+        &declare("f USING fts5(a)"),
+        &declare("f USING fts5("),
+        &declare("t USING fts5(a)"),
+        &declare("f USING dbstat"),
+    ] {
+        let error = copies.migrate(2, script).expect_err(script).to_string();
+        assert!(error.contains("migration 2"), "{error}");
+    }
+}
+
+#[test]
+fn the_output_of_dump_is_a_migration() {
+    let mut copies = Copies::switched(include_str!("dump.sql"));
+    copies
+        .execute("INSERT INTO f VALUES ('hello again')")
+        .unwrap();
+    assert_eq!(copies.rows::<i64>("SELECT rowid FROM f('hello')"), [1, 2]);
+    assert_eq!(
+        copies
+            .execute("INSERT INTO t (a) VALUES (3)")
+            .unwrap()
+            .last_insert_rowid,
+        8
+    );
+    assert_eq!(copies.rows::<String>("PRAGMA integrity_check"), ["ok"]);
+}
+
+fn is_refused(outcome: Result<(), Error>, reason: &str) -> bool {
+    outcome.is_err_and(
+        |error| matches!(error, Error::Sql(SqlError::Refused(why)) if why.contains(reason)),
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_has_to_begin_with_what_was_applied_or_imported() {
+    let [first, second, third] = [
+        "CREATE TABLE t (n, text)",
+        "CREATE TABLE\nu (a)",
+        "CREATE TABLE v (a)",
+    ];
+    let (cluster, database) = start(1).await;
+    database.migrate(&[first, second]).await.unwrap();
+    for list in [&[first, third, second][..], &[first, third]] {
+        assert!(is_refused(
+            database.migrate(list).await,
+            "migration 2 differs"
+        ));
+    }
+    database.migrate(&[first]).await.unwrap();
+    database
+        .migrate(&[first, "CREATE TABLE\r\nu (a)\r\n", third])
+        .await
+        .unwrap();
+
+    let dir = tempfile::tempdir().unwrap();
+    let [file, backup] = ["file", "backup"].map(|name| dir.path().join(name));
+    rusqlite::Connection::open(&file)
+        .unwrap()
+        .execute_batch(&format!("{first}; PRAGMA user_version = 3"))
+        .unwrap();
+    let restore = async |name| {
+        Database::new(
+            cluster
+                .host(1)
+                .restore(name, LogSpec::default(), &backup)
+                .await
+                .unwrap(),
+        )
+    };
+    import(&file, "sqlite", &backup).unwrap();
+    let counted = restore("counted").await;
+    assert!(is_refused(
+        counted.migrate(&[first, second]).await,
+        "import_migrated"
+    ));
+    counted.migrate(&[first, "", ""]).await.unwrap();
+    counted.migrate(&[first]).await.unwrap();
+    assert!(is_refused(
+        counted.migrate(&[first, second]).await,
+        "differs"
+    ));
+
+    import_migrated(&file, "sqlite", &backup, &[first]).unwrap();
+    let named = restore("named").await;
+    assert!(is_refused(named.migrate(&[second]).await, "differs"));
+    named.migrate(&[first, second]).await.unwrap();
+    named.execute("DELETE FROM u", params![]).await.unwrap();
+    cluster.shutdown().await;
+}
+
+#[test]
+fn import_lists_all_that_would_fail_later() {
+    let dir = tempfile::tempdir().unwrap();
+    let [file, backup] = ["file", "backup"].map(|name| dir.path().join(name));
+    let plain = rusqlite::Connection::open(&file).unwrap();
+    let format_after = |sql| {
+        plain.execute_batch(sql).unwrap();
+        import(&file, "sqlite", &backup)?;
+        quorate::Cluster::read_backup(&backup, "sqlite", |chunks| {
+            Ok(chunks.collect::<Vec<_>>()[0][0])
+        })
+    };
+    assert_eq!(
+        format_after("CREATE TABLE t (a, b AS (a + 1)); CREATE VIEW v AS SELECT 1").unwrap(),
+        1
+    );
+    assert_eq!(format_after("CREATE INDEX i ON t (date(a))").unwrap(), 2);
+    format_after(
+        "CREATE VIRTUAL TABLE f USING fts5(a); CREATE VIRTUAL TABLE w USING fts5vocab(f, row);
+         CREATE VIRTUAL TABLE r USING rtree(a, b, c)",
+    )
+    .unwrap();
+    let error = format_after(
+        "CREATE TABLE ids (a DEFAULT (uuid())); CREATE VIRTUAL TABLE old USING fts4(a);
+         CREATE TABLE zoned (a DEFAULT (datetime('now', 'localtime')));
+         CREATE TRIGGER counts AFTER DELETE ON t BEGIN SELECT total_changes(); END",
+    )
+    .unwrap_err()
+    .to_string();
+    for name in ["ids", "old", "zoned", "counts"] {
+        assert!(error.contains(&format!("{name:?}")), "{error}");
+    }
+}
