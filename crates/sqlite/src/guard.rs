@@ -92,7 +92,7 @@ impl Notes {
                     || function_name.starts_with("current_");
             }
             AuthAction::Read { table_name, .. } => {
-                self.is_spent |= self.schema.is_virtual(table_name)
+                self.is_spent |= self.schema.is_virtual(table_name);
             }
             AuthAction::Insert { table_name }
             | AuthAction::Update { table_name, .. }

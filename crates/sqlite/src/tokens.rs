@@ -17,7 +17,7 @@ impl<'a> Token<'a> {
     }
 
     /// Returns `true` if it is this keyword or sign.
-    pub(crate) const fn is(&self, word: &str) -> bool {
+    pub(crate) fn is(&self, word: &str) -> bool {
         self.text.eq_ignore_ascii_case(word)
     }
 

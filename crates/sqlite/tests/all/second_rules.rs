@@ -100,8 +100,8 @@ fn changes_counts_within_a_call_and_begins_at_zero() {
 fn growth_fails_at_an_exact_size_and_vacuum_gives_space_back() {
     let mut copies = Copies::switched("CREATE TABLE t (a NOT NULL)");
     // The 18th row exceeds the limit, and the 19th would fail for another reason.
-    let fill = "INSERT INTO t SELECT iif(key < 18, zeroblob(15500000)) FROM json_each(?)";
-    let reply = copies.execute_with(fill, params![format!("{:?}", [0; 19])]);
+    let insert = "INSERT INTO t SELECT iif(key < 18, zeroblob(15500000)) FROM json_each(?)";
+    let reply = copies.execute_with(insert, params![format!("{:?}", [0; 19])]);
     assert!(matches!(reply, Err(SqlError::Limit(_))), "{reply:?}");
     copies
         .execute("INSERT INTO t VALUES (zeroblob(5000000)), (1)")
