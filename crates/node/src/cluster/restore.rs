@@ -220,6 +220,7 @@ impl Cluster {
             let (position, machine) =
                 state.map_err(|source| ClusterError::Backup { path, source })?;
             let version = machine.version_in_use();
+            let position = used.map_or(position, |used| used.max(position).plus(SKIPPED));
             let state = (position, Restored::empty(machine));
             let config = SwitchableConfig::new(spec.policy(), &[own], own, Life(1));
             create_from_state::<SwitchableLog, _>(&to, (CLUSTER, own), &config, state)?;
