@@ -31,7 +31,6 @@ struct Sampled {
     /// `None` if the copy counts only in the sums of the host.
     scope: Option<Scope>,
     form: Form,
-    has_ended: bool,
     sample: Sample,
 }
 
@@ -82,12 +81,10 @@ impl HostSample {
                 sample.links = Some(log.run().connections.transport().links());
             }
             stages.add(&sample.stages);
-            let has_ended = log.has_ended();
             asked.push((
                 Sampled {
                     scope,
                     form,
-                    has_ended,
                     sample,
                 },
                 peers,
@@ -141,8 +138,8 @@ impl HostSample {
         metrics.put("journal_held_bytes", help, status.journal_held_bytes);
         let help = "Frames for logs that were not open, had no room or could not decode them";
         metrics.put("frames_dropped_total", help, status.frames_dropped);
-        let running = self.copies.iter().filter(|copy| !copy.has_ended);
-        let running: Vec<_> = running.map(|copy| &copy.sample).collect();
+        let samples = self.copies.iter().map(|copy| &copy.sample);
+        let running: Vec<_> = samples.filter(|copy| !copy.status.has_ended).collect();
         write_queues(metrics, &running);
         write_stages(metrics, &self.stages);
     }
