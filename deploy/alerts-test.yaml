@@ -190,3 +190,19 @@ tests:
           - {labels: '{alertname="QuorateHostFull"}', value: 1}
           - {labels: '{alertname="QuorateStateDiffers"}', value: 2}
           - {labels: '{alertname="QuorateFilesDamaged"}', value: 1}
+
+  - name: findings are told, but neither notes nor what only a cut-off host sees
+    interval: 1m
+    input_series:
+      - {series: 'up{job="quorate",instance="a"}', values: 1+0x30}
+      - {series: 'quorate_has_leader{job="peers",instance="a"}', values: 1+0x30}
+      - {series: 'quorate_is_leader{job="peers",instance="a"}', values: 1+0x30}
+      - {series: 'quorate_cluster_findings{job="peers",instance="a",cause="blocked",level="down"}', values: 1+0x30}
+      - {series: 'quorate_has_leader{job="peers",instance="c"}', values: 0+0x30}
+      - {series: 'quorate_cluster_findings{job="peers",instance="c",cause="no_leader",level="down"}', values: 1+0x30}
+      - {series: 'quorate_has_leader{job="full",instance="a",log="log-0"}', values: 1+0x30}
+      - {series: 'quorate_cluster_findings{job="full",instance="a",cause="unknown",level="degraded"}', values: 9+0x30}
+      - {series: 'quorate_cluster_findings{job="full",instance="a",cause="single_copies",level="note"}', values: 1+0x30}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: [&only {labels: '{alertname="QuorateOnlyLogDown"}', value: 1}]}
+      - {expr: *firing, eval_time: 30m, exp_samples: [*only, {labels: '{alertname="QuorateFindingLasts"}', value: 2}]}

@@ -18,6 +18,16 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The first log has no leader, so it takes no writes, and nothing is repaired. Start its voters.
+      - alert: QuorateOnlyLogDown
+        # Under --peers, the log may have a leader and yet take no writes.
+        expr: >-
+          max by (job, cause) (quorate_cluster_findings{level="down"}
+          and on (job, instance) quorate_is_leader == 1)
+          unless on (job) quorate_cluster_catalog_serves
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The log takes no writes: {{ $labels.cause }}. The page of its leader names the next step."
       - alert: QuorateShardDown
         expr: quantile by (job, log) (0.5, quorate_cluster_log_serves) < 1
         for: 1m
@@ -125,6 +135,15 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "Logs have not met the goal {{ $labels.goal }} for six hours. The page of any host says why."
+      - alert: QuorateFindingLasts
+        # It covers each cause, also under --peers. Only one host may know of a cause, so it takes no median.
+        expr: >-
+          max by (job, cause) (quorate_cluster_findings{level!="note",cause!="moving"}
+          and on (job, instance) quorate_has_leader{log=~"|log-0"} == 1)
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The problem {{ $labels.cause }} has lasted for half an hour. The page names the next step."
       - alert: QuorateProblem
         expr: quantile by (job) (0.5, quorate_cluster_problems) > 0
         for: 15m

@@ -21,7 +21,7 @@ import yaml
 TIME_MAX = 90
 PODS = 4
 # These have a series only while a goal is not met, and with certificates.
-RARE = {"quorate_cluster_log_unmet_goal", "quorate_cluster_catalog_unmet_goal",
+RARE = {"quorate_cluster_log_unmet_goal", "quorate_cluster_catalog_unmet_goal", "quorate_cluster_findings",
         "quorate_certificate_expiry_timestamp_seconds"}
 
 

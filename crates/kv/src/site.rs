@@ -82,6 +82,8 @@ impl ServerSite {
             sample.write(&mut metrics);
             if server.catalog().is_some() {
                 server.write_cluster(&mut metrics, form);
+            } else if let Some(health) = server.health() {
+                metrics.findings(&health);
             }
             certificates.write(&mut metrics);
             let help = "Size of the files in the data directory";

@@ -1,5 +1,7 @@
 //! The health of a cluster as metrics.
 
+use std::collections::BTreeMap;
+
 use super::{Form, Metrics, Scope, Value};
 use crate::{Health, HostHealth, HostState, LogHealth};
 
@@ -28,6 +30,21 @@ impl Metrics {
             self.within(scope, |metrics| metrics.log(Some(log), form));
         }
         self.hosts(&health.hosts);
+        self.findings(health);
+    }
+
+    /// Adds only the numbers of the findings, which a cluster without a catalog has, too.
+    pub fn findings(&mut self, health: &Health) {
+        let mut counts = BTreeMap::new();
+        for finding in &health.findings {
+            let kind = (finding.cause.name(), finding.level);
+            *counts.entry(kind).or_insert(0_usize) += 1;
+        }
+        let help = "Problems and notes, which the page lists with their next steps";
+        let mut family = self.family("cluster_findings", help);
+        for ((cause, level), count) in counts {
+            family.add(&[("cause", &cause), ("level", &level)], count);
+        }
     }
 
     /// Adds the samples of a log. Without one, it only describes the families.
@@ -43,6 +60,12 @@ impl Metrics {
         put("live_copies", help, |log| log.live_copies.into());
         let help = "Wanted copies";
         put("wanted_copies", help, |log| log.wanted_copies.into());
+        let help = "Size of the largest copy, with the entries behind its last snapshot";
+        put("bytes", help, |log| log.bytes.into());
+        let help = "Recent rate of commands";
+        put("commands_per_second", help, |log| {
+            log.commands_per_second.into()
+        });
         if form == Form::Full {
             put("zones", "Zones with a live copy", |log| log.zones.into());
             let help = "Goals that are not met";

@@ -52,6 +52,9 @@ fn a_member_is_ready_while_it_hears_a_leader() {
     assert!(all.contains("quorate_peer_lag_entries{peer=\""), "{all}");
     drop(two);
     until_ready(&metrics[0], 503);
+    for path in ["/metrics", "/metrics?form=compact"] {
+        until(|| get(&metrics[0], path).1.contains("level=\"down\"} "));
+    }
     assert_eq!(get(&metrics[0], "/livez").0, 200);
     assert_eq!(get(&metrics[0], "/other").0, 404);
 }

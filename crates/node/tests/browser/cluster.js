@@ -71,7 +71,8 @@ async function healthy() {
 async function hostDiesAndIsReplaced(seeds) {
   hosts.get(3).kill("SIGKILL");
   await shows(".host.bad", "Host 3");
-  await shows("#troubles li", /<img src=x.*host 3 is dead.*add one/);
+  await shows("#troubles li", /<img src=x.*and 4 more.*host 3 is dead.*Next step: add one/);
+  assert.equal(await page.getByText("host 3 is dead").count(), 1);
   await shows("h1", "Needs attention");
   await count("#logs .copy.bad", NAMES.length + 1);
   await look("damaged");
@@ -87,11 +88,13 @@ async function hostDiesAndIsReplaced(seeds) {
 async function manyLogsAndMoves(address) {
   const health = await (await page.request.get(`${address}health`)).json();
   const well = { ...health.logs[0], serves: true, live_copies: 3, changing: false, unmet: [] };
-  health.logs = Array.from({ length: 1000 }, (_, at) => ({ ...well, name: `tenant-${at}` }));
+  const tenant = (_, at) => ({ ...well, id: at + 1, name: `tenant-${at}` });
+  health.logs = Array.from({ length: 1000 }, tenant);
   health.settled = false;
-  health.logs.slice(990).forEach((log, at) => {
-    const unmet = [{ goal: "balance", why: "evening out the hosts" }];
-    Object.assign(log, { changing: true, moving_to: [1, 2, 3], percent: 42 + at, unmet });
+  health.findings = health.logs.slice(990).map((log, at) => {
+    Object.assign(log, { changing: true, moving_to: [1, 2, 3], percent: 42 + at });
+    const what = "evening out the hosts";
+    return { cause: "moving", level: "note", host: null, log: log.id, what, next_step: "wait" };
   });
   await page.route("**/health", (route) => route.fulfill({ json: health }));
   await shows("#range", "1–50 of 1,001 logs");
@@ -110,7 +113,38 @@ async function manyLogsAndMoves(address) {
   await page.locator(".host", { hasText: "Host 3" }).click();
   await shows("#range", "0 logs");
   await page.click("#chosen");
+  await largeAndBusyLogsComeFirst(health);
+  await equalProblemsAreOne(health);
   await page.unroute("**/health");
+}
+
+async function largeAndBusyLogsComeFirst(health) {
+  health.logs[500].bytes = 40 * 2 ** 20;
+  health.logs[600].commands_per_second = 12_345;
+  await page.selectOption("#order", "Largest first");
+  await shows("#logs tr:first-child", /tenant-500.*40 MiB/);
+  await page.selectOption("#order", "Busiest first");
+  await shows("#logs tr:first-child", /tenant-600.*12,345\/s/);
+  await page.selectOption("#order", "In trouble first");
+}
+
+async function equalProblemsAreOne(health) {
+  const halted = { cause: "halted", level: "down", host: null, next_step: "correct the program" };
+  const silent = { cause: "silent", level: "degraded", host: 2, next_step: "start host 2" };
+  health.findings = [
+    ...health.logs.slice(0, 20).map(({ id }) => ({ ...halted, log: id, what: `${HTML} at ${id}` })),
+    ...health.logs.map(({ id }) => ({ ...silent, log: id, what: "host 2 is silent" })),
+  ];
+  await shows("#troubles li.warn", /and 997 more.*host 2 is silent.*start host 2/);
+  await count("#troubles li", 2);
+  for (const text of ["host 2 is silent", silent.next_step, halted.next_step]) {
+    assert.equal(await page.getByText(text).count(), 1, text);
+  }
+  await look("1000-problems");
+  await page.getByRole("button", { name: /Likewise.*and 14 more/ }).click();
+  await count("#logs tr", 20);
+  await shows("#logs tr", /tenant-19.* at 20.*correct the program/);
+  await page.click("#chosen");
 }
 
 async function quorumAndOwnHostAreLost() {

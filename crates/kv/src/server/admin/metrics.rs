@@ -152,6 +152,8 @@ impl ServerMetrics {
         let health = ClusterHealth::of(&router).and_then(ClusterHealth::merged);
         if let Some(health) = health.filter(|health| !health.hosts.is_empty()) {
             metrics.health(&health, form);
+        } else {
+            metrics.findings(&router.view.health());
         }
         let frozen = router.keeping.frozen(Duration::ZERO);
         let frozen: usize = frozen.iter().map(|it| usize::from(it.1.len())).sum();

@@ -1,7 +1,7 @@
 //! The health of a cluster as JSON, and the page that shows it. `docs/monitoring.md` lists the keys.
 
 use hyper::header::CONTENT_SECURITY_POLICY;
-use quorate_cluster::{Health, LogHealth, Standing};
+use quorate_cluster::{Health, LogHealth, LogId, Standing};
 use quorate_core::NodeId;
 use serde::Serialize;
 
@@ -47,11 +47,22 @@ struct HealthJson<'a> {
     host: NodeId,
     ok: bool,
     settled: bool,
+    findings: Vec<FindingJson>,
     problems: &'a [String],
     notes: &'a [String],
     hosts: Vec<HostJson<'a>>,
     catalog: LogJson<'a>,
     logs: Vec<LogJson<'a>>,
+}
+
+#[derive(Serialize)]
+struct FindingJson {
+    cause: &'static str,
+    level: String,
+    host: Option<NodeId>,
+    log: Option<u32>,
+    what: String,
+    next_step: String,
 }
 
 #[derive(Serialize)]
@@ -76,6 +87,8 @@ struct LogJson<'a> {
     wanted_copies: usize,
     zones: usize,
     mebibytes: u64,
+    bytes: u64,
+    commands_per_second: u64,
     readers: &'a [NodeId],
     changing: bool,
     moving_to: Option<&'a [NodeId]>,
@@ -107,10 +120,19 @@ impl<'a> HealthJson<'a> {
             stopping: host.is_stopping,
             copies: host.copies,
         });
+        let findings = health.findings.iter().map(|finding| FindingJson {
+            cause: finding.cause.name(),
+            level: finding.level.to_string(),
+            host: finding.about.host(),
+            log: finding.about.log().map(LogId::get),
+            what: finding.what(),
+            next_step: finding.next_step(),
+        });
         Self {
             host,
             ok: health.is_ok(),
             settled: health.is_settled(),
+            findings: findings.collect(),
             problems: &health.problems,
             notes: &health.notes,
             hosts: hosts.collect(),
@@ -147,6 +169,8 @@ impl<'a> LogJson<'a> {
             wanted_copies: log.wanted_copies,
             zones: log.zones,
             mebibytes: log.mebibytes,
+            bytes: log.bytes,
+            commands_per_second: log.commands_per_second,
             readers: &log.readers,
             changing: log.is_changing,
             moving_to: Some(&log.moving_to[..]).filter(|hosts| !hosts.is_empty()),

@@ -7,8 +7,11 @@ const ROWS_PER_PAGE = 50;
 /** Entries of a list of troubles or moves that are shown until the viewer asks for all. */
 const ENTRIES_SHOWN = 6;
 const NAMES_SHOWN = 3;
+/** Wordings of one problem that are shown. The rows of the logs have the others. */
+const WORDINGS_SHOWN = 3;
 /** Colours, the most urgent first. */
 const TONES = ["bad", "warn", "busy", "good"];
+const LEVELS = { down: "bad", degraded: "warn", note: "busy" };
 /** The signs, and the stroke through a silent copy, are for viewers who cannot tell the colours. */
 const STANDINGS = {
   live: { tone: "good", sign: "" },
@@ -28,7 +31,9 @@ let health;
 let answeredAt;
 /** All its logs with that of the catalog, the most urgent first. */
 let logs = [];
-const choice = { host: null, page: 0, expanded: new Set() };
+let logsById = new Map();
+/** `filter` narrows the list of logs to a host or to a problem. */
+const choice = { filter: null, page: 0, expanded: new Set() };
 
 function element(tag, className, ...children) {
   const made = document.createElement(tag);
@@ -68,10 +73,30 @@ function fillList(id, entries, show) {
   byId(id).parentElement.hidden = entries.length === 0;
 }
 
+/** Returns the lists of the entries with equal keys, in the order of their first entries. */
+function grouped(entries, keyOf) {
+  const groups = new Map();
+  for (const entry of entries) {
+    const key = keyOf(entry);
+    if (!groups.has(key)) groups.set(key, []);
+    groups.get(key).push(entry);
+  }
+  return groups;
+}
+
+const isProblem = (finding) => finding.level !== "note";
+/** The list of moves shows these findings. */
+const isMove = ({ cause, log }) => cause === "moving" && logsById.get(log)?.moving_to;
+const problemOf = ({ level, cause, host }) => `${level} ${cause} ${host}`;
+const wordingOf = ({ what, next_step }) => `${what}\n${next_step}`;
+
 function stateOf(log) {
   if (!log.serves) return { tone: "bad", state: "no writes" };
+  const worst = log.findings.find(isProblem);
+  if (worst) return { tone: LEVELS[worst.level], state: worst.level };
   if (log.live_copies < log.wanted_copies) return { tone: "warn", state: "lacks copies" };
   if (log.changing) return { tone: "busy", state: "moving" };
+  // The finding may be about one of its hosts.
   if (log.unmet.some(({ goal }) => goal !== "leader")) return { tone: "warn", state: "waiting" };
   return { tone: "good", state: "ok" };
 }
@@ -82,12 +107,11 @@ function verdict() {
     const title = `${counted(stopped, "log takes", "logs take")} no writes`;
     return { tone: "bad", title, text: "The reasons are below." };
   }
+  if (health.findings.some((finding) => isProblem(finding) && !isMove(finding))) {
+    return { tone: "warn", title: "Needs attention", text: "The next steps are below." };
+  }
   if (health.settled) {
     return { tone: "good", title: "Healthy", text: "All logs serve, and have their copies." };
-  }
-  if (health.problems.length > 0 || logs.some((log) => log.tone === "warn")) {
-    const text = "All logs serve, but not all goals are met.";
-    return { tone: "warn", title: "Needs attention", text };
   }
   return { tone: "busy", title: "Moving copies", text: "All logs serve meanwhile." };
 }
@@ -109,33 +133,49 @@ function renderSummary() {
   fill("figures", Object.entries(figures).map(figure));
 }
 
-/** Lists each reason once: one dead host gives hundreds of logs the same. */
-function renderReasons() {
-  const troubles = new Map(health.problems.map((why) => [why, { why, tone: "warn", logs: [] }]));
-  const notes = health.notes.map((why) => ({ why, tone: "busy", logs: [] }));
-  for (const log of logs) {
-    for (const { goal, why } of log.unmet) {
-      // The cluster sees to these by itself, and the row of the log says so.
-      const isUnderWay = goal === "leader" || log.moving_to || log.tone === "busy";
-      if (isUnderWay && goal !== "service") continue;
-      const tone = goal === "service" ? "bad" : "warn";
-      if (!troubles.has(why)) troubles.set(why, { why, tone, logs: [] });
-      troubles.get(why).logs.push(log);
-    }
-  }
-  fillList("troubles", [...troubles.values()].sort(byTone), reasonItem);
-  fillList("notes", notes, reasonItem);
+/** Lists each problem once: one dead host gives hundreds of logs the same. */
+function renderFindings() {
+  const findings = health.findings.filter((finding) => !isMove(finding));
+  const all = [...grouped(findings, problemOf).values()];
+  fillList("troubles", all.filter(([first]) => isProblem(first)), problemItem);
+  fillList("notes", all.filter(([first]) => !isProblem(first)), problemItem);
 }
 
-function reasonItem({ why, tone, logs }) {
-  const item = element("li", tone, element("p", "reason", why));
-  if (logs.length > 0) {
-    const first = logs.slice(0, NAMES_SHOWN);
-    const names = first.flatMap((log, index) => [index > 0 && ", ", element("bdi", "", log.name)]);
-    const more = logs.length > first.length && ` and ${number(logs.length - first.length)} more`;
-    item.prepend(button("link", () => choose(null, why), ...names, more));
+/** Shows findings with one cause. Their words may differ, for example in a log index. */
+function problemItem(findings) {
+  const [first] = findings;
+  const item = element("li", LEVELS[first.level]);
+  // `fill` compares the markup, and cannot see what a button does.
+  item.dataset.problem = problemOf(first);
+  const filter = { problem: problemOf(first), label: first.cause.replaceAll("_", " ") };
+  const link = (...words) => button("link names", () => choose(filter), ...words);
+  const wordings = [...grouped(findings, wordingOf).values()];
+  const haveRows = findings.every(({ log }) => logsById.has(log));
+  const rest = haveRows ? wordings.splice(WORDINGS_SHOWN).flat() : [];
+  for (const [step, withStep] of grouped(wordings, ([{ next_step }]) => next_step)) {
+    for (const equal of withStep) {
+      const names = namesOf(equal);
+      if (names.length > 0) item.append(link(...names));
+      item.append(element("p", "reason", equal[0].what));
+    }
+    item.append(stepLine(step));
   }
+  if (rest.length > 0) item.append(link("Likewise: ", ...namesOf(rest)));
   return item;
+}
+
+function stepLine(step) {
+  return element("p", "step", element("strong", "", "Next step: "), step);
+}
+
+/** Returns the first names of the logs of these findings, and the number of the others. */
+function namesOf(findings) {
+  const ids = new Set(findings.map(({ log }) => log));
+  const all = logs.filter(({ id }) => ids.has(id));
+  const first = all.slice(0, NAMES_SHOWN);
+  const names = first.flatMap((log, index) => [index > 0 && ", ", element("bdi", "", log.name)]);
+  if (all.length > first.length) names.push(` and ${number(all.length - first.length)} more`);
+  return names;
 }
 
 function renderHosts() {
@@ -166,6 +206,9 @@ function stateOfHost(host, tally) {
   if (!host.heard) return { tone: "bad", state: "silent" };
   if (host.stopping) return { tone: "busy", state: "stopping" };
   if (tally.stalled > 0) return { tone: "warn", state: `${number(tally.stalled)} stalled` };
+  const isOwn = (finding) => finding.host === host.id && finding.log === null;
+  const worst = health.findings.find((finding) => isOwn(finding) && isProblem(finding));
+  if (worst) return { tone: LEVELS[worst.level], state: worst.cause.replaceAll("_", " ") };
   if (host.state !== "active") return { tone: "busy", state: host.state };
   if (tally.catching_up > 0) return { tone: "busy", state: "catching up" };
   return { tone: "good", state: "up" };
@@ -178,14 +221,15 @@ function hostCard(host, tally) {
   if (!["active", state].includes(host.state)) facts.push(host.state);
   if (!host.heard && tally.copies === 0) facts.push("start or remove it");
   if (host.id === health.host) facts.push("this host");
+  const isChosen = choice.filter?.host === host.id;
   const card = button(
     `host ${tone}`,
-    () => choose(choice.host === host.id ? null : host.id, ""),
+    () => choose(isChosen ? null : { host: host.id, label: `on host ${host.id}` }),
     element("strong", "", `Host ${host.id}`),
     element("span", "state", state),
     element("span", "faint", facts.join(" · ")),
   );
-  card.setAttribute("aria-pressed", choice.host === host.id);
+  card.setAttribute("aria-pressed", isChosen);
   return card;
 }
 
@@ -194,8 +238,7 @@ function moveItem(log) {
   const goes = log.hosts.filter((host) => !log.moving_to.includes(host));
   const hosts = (word, ids) => (ids.length > 0 ? ` ${word} host ${ids.join(", ")}` : "");
   const way = hosts("from", goes) + hosts("to", comes);
-  const reasons = log.unmet.filter(({ goal }) => goal !== "service");
-  const lines = reasons.map(({ why }) => element("p", "reason faint", why));
+  const lines = log.findings.filter(isMove).map(({ what }) => element("p", "reason faint", what));
   const bar = Object.assign(element("progress", ""), { max: 100, value: log.percent });
   return element(
     "li",
@@ -219,13 +262,27 @@ function copyChip(log, copy) {
   return chip;
 }
 
-function size(mebibytes) {
-  if (mebibytes >= 1024) return `${(mebibytes / 1024).toFixed(1)} GiB`;
-  return `${mebibytes || "< 1"} MiB`;
+function size(bytes) {
+  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
+  const power = Math.max(0, units.findLastIndex((_, power) => bytes >= 1024 ** power));
+  const value = bytes / 1024 ** power;
+  return `${value.toFixed(power > 0 && value < 10 ? 1 : 0)} ${units[power]}`;
+}
+
+/** Returns the findings of a log that belong to the problem which the viewer has chosen. */
+function chosenFindings(log) {
+  return log.findings.filter((finding) => problemOf(finding) === choice.filter?.problem);
+}
+
+function passesFilter(log) {
+  if (!choice.filter) return true;
+  const isOnHost = log.copies.some(({ host }) => host === choice.filter.host);
+  return isOnHost || chosenFindings(log).length > 0;
 }
 
 function logRow(log) {
-  const reasons = log.unmet.map(({ why }) => element("p", "reason faint", why));
+  const lines = ({ what, next_step }) => [element("p", "reason faint", what), stepLine(next_step)];
+  const reasons = chosenFindings(log).flatMap(lines);
   const chips = log.copies.map((copy) => copyChip(log, copy));
   const count = element("span", "count faint", ` ${log.live_copies} of ${log.wanted_copies}`);
   // A user's log may have the same name.
@@ -237,17 +294,21 @@ function logRow(log) {
     element("td", "state", log.state),
     element("td", "copies", ...chips, count),
     element("td", "policy faint", log.policy),
-    element("td", "size faint", size(log.mebibytes)),
+    element("td", "size faint", size(log.bytes)),
+    element("td", "rate faint", `${number(log.commands_per_second)}/s`),
   );
 }
 
 function renderLogs() {
   const sought = byId("search").value.trim().toLowerCase();
-  const texts = (log) => [log.name, log.policy, ...log.unmet.map(({ why }) => why)];
+  const reasons = (log) => [...log.unmet, ...log.findings].map(({ why, what }) => why ?? what);
+  const texts = (log) => [log.name, log.policy, ...reasons(log)];
   const found = logs
-    .filter((log) => choice.host === null || log.copies.some(({ host }) => host === choice.host))
+    .filter(passesFilter)
     .filter((log) => !byId("unmet").checked || log.unmet.length > 0)
     .filter((log) => texts(log).some((text) => text.toLowerCase().includes(sought)));
+  const order = byId("order").value;
+  if (order !== "urgency") found.sort((one, other) => other[order] - one[order]);
   const lastPage = Math.max(0, Math.ceil(found.length / ROWS_PER_PAGE) - 1);
   choice.page = Math.min(choice.page, lastPage);
   const skipped = choice.page * ROWS_PER_PAGE;
@@ -257,24 +318,24 @@ function renderLogs() {
   byId("range").textContent = (lastPage > 0 ? range : "") + counted(found.length, "log");
   Object.assign(byId("previous"), { hidden: lastPage === 0, disabled: choice.page === 0 });
   Object.assign(byId("next"), { hidden: lastPage === 0, disabled: choice.page === lastPage });
-  byId("chosen").hidden = choice.host === null;
-  byId("chosen").textContent = `on host ${choice.host} ×`;
+  byId("chosen").hidden = !choice.filter;
+  byId("chosen").textContent = `${choice.filter?.label} ×`;
 }
 
 function render() {
   renderSummary();
-  renderReasons();
+  renderFindings();
   renderHosts();
   fillList("moves", logs.filter((log) => log.moving_to), moveItem);
   renderLogs();
   document.querySelector("main").hidden = false;
 }
 
-/** Lists the logs that have a copy on `host`, unless that is null, and contain the text. */
-function choose(host, text) {
-  choice.host = host;
+/** Lists the logs that pass the filter, or all logs if that is null. */
+function choose(filter) {
+  choice.filter = filter;
   choice.page = 0;
-  byId("search").value = text;
+  if (filter) byId("search").value = "";
   render();
   byId("listing").scrollIntoView();
 }
@@ -294,10 +355,19 @@ async function load() {
   const response = await fetch("health", { signal: AbortSignal.timeout(TIMEOUT_MS) });
   const text = await response.text();
   if (!response.ok) throw new Error(text.trim());
-  health = JSON.parse(text, /\d{16}/.test(text) ? exactly : undefined);
+  const answer = JSON.parse(text, /\d{16}/.test(text) ? exactly : undefined);
+  if (!answer.findings) throw new Error("it runs an older release now: load this page again");
+  health = answer;
   answeredAt = new Date().toLocaleTimeString();
   health.logs.sort((one, other) => collator.compare(one.name, other.name));
-  logs = [health.catalog, ...health.logs].map((log) => ({ ...log, ...stateOf(log) })).sort(byTone);
+  logs = [health.catalog, ...health.logs];
+  logsById = new Map(logs.map((log) => [log.id, log]));
+  const findings = grouped(health.findings, ({ log }) => log);
+  for (const log of logs) {
+    log.findings = findings.get(log.id) ?? [];
+    Object.assign(log, stateOf(log));
+  }
+  logs.sort(byTone);
 }
 
 async function refresh() {
@@ -316,8 +386,9 @@ async function refresh() {
 }
 
 byId("search").oninput = () => turnTo(0);
+byId("order").onchange = () => turnTo(0);
 byId("unmet").onchange = () => turnTo(0);
 byId("previous").onclick = () => turnTo(choice.page - 1);
 byId("next").onclick = () => turnTo(choice.page + 1);
-byId("chosen").onclick = () => choose(null, byId("search").value);
+byId("chosen").onclick = () => choose(null);
 refresh();

@@ -69,6 +69,18 @@ async fn one_port_has_metrics_probes_json_and_page_and_ends_with_its_host() {
     assert_eq!(log["policy"], "paxos/push/quorum/linearizable/fsync");
     let silent = json!({"host": 3, "standing": "silent", "why": "host 3 is silent"});
     assert_eq!(log["copies"][2], silent);
+    assert!(log["bytes"].is_u64() && log["commands_per_second"].is_u64());
+    let mut findings = health["findings"].as_array().unwrap().iter();
+    let finding = findings.find(|finding| finding["host"] == 3).expect(&body);
+    assert!(
+        finding["what"].as_str().unwrap().contains("host 3"),
+        "{body}"
+    );
+    assert!(finding["next_step"].is_string(), "{body}");
+    for line in ["GET /metrics", "GET /metrics?form=compact"] {
+        let text = ask(line).await.2;
+        assert!(text.contains("\nquorate_cluster_findings{cause="), "{text}");
+    }
     let (_, head, _) = ask("GET /").await;
     for part in ["text/html", "default-src 'none'", "connection: close"] {
         assert!(head.contains(part), "{head}");
