@@ -115,6 +115,10 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         effect: Effect<L, S>,
         driver: &mut impl Driver<L, S>,
     ) {
+        if let Effect::TakeSnapshot { image, .. } = &effect {
+            let is_complete = image.follows().is_none();
+            self.replay_cost.on_snapshot_begun(clock.now, is_complete);
+        }
         let task = match SnapshotTask::of(effect) {
             SnapshotTask::Receive { snapshot } => match self.replica.continued_by(snapshot) {
                 Some(base) => SnapshotTask::ReceiveEntries { snapshot, base },

@@ -234,6 +234,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
     fn on_notice(&mut self, clock: Clock, notice: Notice<S>, driver: &mut impl Driver<L, S>) {
         let event = match notice {
             Notice::SnapshotStored(snapshot) => {
+                self.replay_cost.on_snapshot_stored(clock.now);
                 if self.space.is_full {
                     // The space of deleted data has to come back.
                     driver.queue_snapshot_task(SnapshotTask::ForgetEntries);

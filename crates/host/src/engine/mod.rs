@@ -19,6 +19,7 @@ mod driver;
 mod effects;
 mod inputs;
 mod journal_queue;
+mod replay_cost;
 mod sharing;
 mod snapshots;
 mod space;
@@ -40,6 +41,7 @@ pub use self::driver::{Answer, Driver, Io, Outgoing, Update};
 pub use self::inputs::{Accepting, Arrival, Inputs, Notice, Request, WriteKind};
 use self::journal_queue::JournalQueue;
 pub use self::journal_queue::JournalStatus;
+use self::replay_cost::ReplayCost;
 use self::sharing::Sharing;
 pub use self::snapshots::{
     SnapshotFailure, SnapshotIo, SnapshotTask, SnapshotWorker, load_snapshot,
@@ -61,6 +63,7 @@ pub struct Engine<L: ReplicatedLog, S: StateMachine> {
     space: Space,
     sharing: Sharing,
     apply_pace: ApplyPace,
+    replay_cost: ReplayCost,
     stopping: Stopping,
     /// `true` if the driver keeps the machine after a stop.
     keeps_machine: bool,
@@ -108,6 +111,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             space: Space::default(),
             sharing: Sharing::new(),
             apply_pace: ApplyPace::default(),
+            replay_cost: ReplayCost::default(),
             stopping: Stopping::No,
             keeps_machine: false,
             snapshot_failed_at: None,
@@ -285,6 +289,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         let bytes_max = self.apply_pace.bytes(most);
         let waiting = self.replica.unapplied_bytes();
         let (replica, effects) = (&mut self.replica, &mut self.effects);
+        let began = if waiting > 0 { io.now() } else { now };
         let mut applied = Ok(false);
         io.apply(now, self.apply_pace.is_slow(), &mut || {
             // After a panic, the replica replaces everything that can be half changed.
@@ -294,7 +299,11 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             Ok(more) => {
                 if waiting > 0 {
                     let bytes = waiting.saturating_sub(replica.unapplied_bytes());
-                    self.apply_pace.on_applied(bytes, io.now().since(now), more);
+                    let ended = io.now();
+                    self.apply_pace.on_applied(bytes, ended.since(now), more);
+                    if self.replay_cost.on_applied(bytes, ended.since(began)) {
+                        return self.bound_replay() || more;
+                    }
                 }
                 return more;
             }
@@ -305,6 +314,16 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         }
         report_panic(replica.failed_command(), io);
         true
+    }
+
+    /// Requests a complete snapshot if a start would replay for too long. Returns `true` if it has.
+    fn bound_replay(&mut self) -> bool {
+        let (complete, entries) = self.replica.snapshot_sizes();
+        self.replay_cost.is_too_high(complete, entries)
+            && self.journal.is_on_disk()
+            && !self.space.is_full
+            && self.stopping == Stopping::No
+            && self.replica.shorten_replay()
     }
 
     fn stop_if_done(&mut self, driver: &impl Driver<L, S>) -> Result<(), End> {

@@ -116,6 +116,33 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.snapshots.order(self.state.applied)
     }
 
+    /// Returns the size of the last complete snapshot, and that of the entries applied since.
+    #[doc(hidden)]
+    pub const fn snapshot_sizes(&self) -> (u64, u64) {
+        let (_, sizes) = self.snapshots.parts();
+        (
+            sizes.complete,
+            sizes.entries + self.snapshots.applied_since(),
+        )
+    }
+
+    /// Requests a snapshot behind which a start has nothing to apply. Returns `false` if this is no
+    /// time for one.
+    #[doc(hidden)]
+    pub fn shorten_replay(&mut self) -> bool {
+        // A state in doubt must not replace the snapshot from which it can be rebuilt.
+        let is_sound = self.condition.may_extend() && !self.comparison.is_undecided();
+        if !is_sound || !self.snapshots.is_unoccupied() {
+            return false;
+        }
+        if self.state.machine.disk_state().is_some() {
+            self.snapshots.hasten(self.state.applied);
+        } else {
+            self.request_snapshot();
+        }
+        true
+    }
+
     pub(crate) fn on_snapshot_stored(
         &mut self,
         now: Instant,

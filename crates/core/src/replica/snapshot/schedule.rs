@@ -230,6 +230,11 @@ impl Snapshots {
         self.is_wanted(applied) || self.since >= self.every
     }
 
+    /// Returns `true` if no snapshot is being taken, and no seal would have to wait for one.
+    pub(super) const fn is_unoccupied(&self) -> bool {
+        self.taking.is_none() && self.again.is_none() && !self.recent.expects_seal
+    }
+
     /// Lets the next snapshot continue no other.
     pub(crate) const fn complete_next(&mut self) {
         self.recent.is_complete_due = true;
