@@ -168,6 +168,10 @@ impl ClusterMachine for Sqlite {
             .answer(&query, self.writer.nested_bytes)
     }
 
+    fn reports_damage(answer: &Self::Answer) -> bool {
+        matches!(answer, Err(SqlError::Host(why)) if why == DAMAGED)
+    }
+
     fn view_for(&self, query: &Statement) -> Option<QueryView<Statement, Self::Answer>> {
         if query.sql == STATE_QUERY {
             return None;
@@ -179,6 +183,8 @@ impl ClusterMachine for Sqlite {
 }
 
 impl DiskMachine for Sqlite {
+    const CHECKS_ITS_FILES: bool = true;
+
     fn open(_: &LogContext, folder: &Path) -> io::Result<Self> {
         let file = folder.join(DATABASE);
         let (state, checksums) = if file.try_exists()? {

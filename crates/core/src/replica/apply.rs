@@ -79,6 +79,18 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.condition.halted(|| self.state.machine.halted())
     }
 
+    /// Does the same for a machine that has failed between two commands, for example in a query.
+    #[doc(hidden)]
+    pub fn halted_between_commands(&self) -> Option<Halted> {
+        let reason = self.state.machine.halted()?;
+        // That machine is about to be replaced.
+        (!self.condition.is_loading()).then(|| Halted {
+            position: self.state.applied.next(),
+            reason: reason.into(),
+            differs: false,
+        })
+    }
+
     pub(super) fn apply_run(&mut self, run: &Committed, out: &mut Effects<L, S>) {
         assert_eq!(
             run.first,

@@ -23,6 +23,7 @@ pub(super) enum Constructors {
         open: fn(&LogContext, &Path) -> io::Result<Boxed>,
         load: fn(&LogContext, &Path, Chunks<'_>) -> io::Result<Boxed>,
         close: fn(Boxed) -> io::Result<()>,
+        checks_its_files: bool,
     },
 }
 
@@ -41,6 +42,7 @@ impl Constructors {
             open: |log, folder| Ok(Box::new(Erased(S::open(log, folder)?))),
             load: |log, folder, chunks| Ok(Box::new(Erased(S::load(log, folder, chunks)?))),
             close: |machine| Erased::<S>::unwrap(machine).close(),
+            checks_its_files: S::CHECKS_ITS_FILES,
         }
     }
 
@@ -130,10 +132,16 @@ impl Machines<AnyMachine> for Factory {
     }
 
     fn keep(&self, KeptState { machine, note }: KeptState<AnyMachine>) {
-        if let (Constructors::OnDisk { close, .. }, Some(folder)) =
-            (&self.constructors, machine.folder)
-            && let Err(error) =
-                close(machine.inner).and_then(|()| self.folders.keep(&folder, &note))
+        if let (
+            Constructors::OnDisk {
+                close,
+                checks_its_files,
+                ..
+            },
+            Some(folder),
+        ) = (&self.constructors, machine.folder)
+            && let Err(error) = close(machine.inner)
+                .and_then(|()| self.folders.keep(&folder, &note, !checks_its_files))
         {
             tracing::warn!(%error, "cannot close the state on disk: the next start restores it");
         }

@@ -21,10 +21,16 @@ use crate::ClusterMachine;
 ///   follow any command, and should return a handle, such as a read transaction.
 /// - A full disk or another I/O error is no reply, because the other copies do not have it. Return
 ///   it from [`halted`](quorate_core::StateMachine::halted). The copy then ends, and is restored.
+///   That also works for damage that a [query](ClusterMachine::reports_damage) or a snapshot meets.
 /// - A snapshot that cannot be read must not just end. Fail in
 ///   [`prepare`](quorate_core::SnapshotSource::prepare), or else panic.
 /// - [`restore`](quorate_core::StateMachine::restore) is never called, and can return any error.
 pub trait DiskMachine: ClusterMachine {
+    /// `true` if the machine checks all that it reads from its files, and halts at damage. With the
+    /// default, `false`, the cluster reads all files at a clean stop and at the next start, and
+    /// compares their checksums.
+    const CHECKS_ITS_FILES: bool = false;
+
     /// Opens the state that [`Self::close`] has left in `folder`. In an empty folder, it creates the
     /// state before the first command.
     ///

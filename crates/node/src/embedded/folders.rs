@@ -2,9 +2,12 @@
 //!
 //! `state/COPY` has a folder for each machine of that copy. A clean stop adds the file `note`, which
 //! names one folder and lists its files. A start removes the note before it touches them.
+//!
+//! The body of the note has the CRC-32C of each file, in little-endian. It is empty if the machine
+//! checks its files itself, or if version 0.1.3 has written it.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::io::{self, BufReader, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -107,6 +110,18 @@ fn list(folder: &Path) -> io::Result<Vec<Listed>> {
     Ok(files)
 }
 
+/// Reads these files, and returns their checksums.
+fn checksums(folder: &Path, files: &[Listed]) -> io::Result<Vec<u8>> {
+    let mut all = Vec::new();
+    for file in files {
+        let mut reader = BufReader::with_capacity(256 << 10, File::open(folder.join(&file.name))?);
+        let mut hasher = crc32c::Crc32cWriter::new(io::sink());
+        io::copy(&mut reader, &mut hasher)?;
+        all.extend(hasher.crc32c().to_le_bytes());
+    }
+    Ok(all)
+}
+
 /// All folders of one copy.
 pub(crate) struct Folders {
     root: PathBuf,
@@ -139,12 +154,19 @@ impl Folders {
     }
 
     /// Keeps a folder whose machine is closed, with a note for the next start.
-    pub(crate) fn keep(&self, folder: &Folder, note: &impl Serialize) -> io::Result<()> {
+    pub(crate) fn keep(
+        &self,
+        folder: &Folder,
+        note: &impl Serialize,
+        checks_contents: bool,
+    ) -> io::Result<()> {
         let files = list(&folder.path)?;
         // Directories need no sync: if a name is lost, the list no longer fits.
         for file in &files {
+            // Only Windows needs the right to write for a sync, which a read-only file denies.
             File::options()
-                .write(true)
+                .read(true)
+                .write(cfg!(windows))
                 .open(folder.path.join(&file.name))?
                 .sync_all()?;
         }
@@ -153,7 +175,9 @@ impl Folders {
             .file_name()
             .unwrap_or_default()
             .to_string_lossy();
-        NOTE_FORMAT.write(&self.root.join(NOTE), &(name, files, note), &[])?;
+        let checked = if checks_contents { &files[..] } else { &[] };
+        let body = checksums(&folder.path, checked)?;
+        NOTE_FORMAT.write(&self.root.join(NOTE), &(name, files, note), &body)?;
         folder.is_kept.store(true, Ordering::Relaxed);
         Ok(())
     }
@@ -176,14 +200,24 @@ impl Folders {
 
     fn take_note<N: DeserializeOwned>(&self) -> io::Result<Option<(PathBuf, N)>> {
         let file = self.root.join(NOTE);
-        let ((name, files, note), _) = NOTE_FORMAT.read::<(String, Vec<Listed>, N)>(&file)?;
+        let ((name, files, note), body) = NOTE_FORMAT.read::<(String, Vec<Listed>, N)>(&file)?;
         // After a power failure, a file can have new contents and still its old time.
         fs::remove_file(file)?;
         if cfg!(unix) {
             File::open(&self.root)?.sync_all()?;
         }
         let path = self.root.join(name);
-        Ok((list(&path)? == files).then_some((path, note)))
+        if list(&path)? != files {
+            return Ok(None);
+        }
+        if !body.is_empty() && checksums(&path, &files)? != body {
+            tracing::error!(
+                ?path,
+                "the state on disk is damaged, so it is restored from its snapshot: check the disk"
+            );
+            return Ok(None);
+        }
+        Ok(Some((path, note)))
     }
 
     /// Returns the size of all files at the last measurement, in bytes. Begins the next one if the
@@ -218,26 +252,30 @@ mod tests {
 
     /// Keeps a folder with one file, lets `change` at that file, and returns the note of the next start.
     fn note_after(change: fn(&Path)) -> Option<u8> {
+        note_with(true, change)
+    }
+
+    fn write_with_fixed_time(file: &Path, text: &str) {
+        fs::write(file, text).unwrap();
+        let file = File::options().write(true).open(file).unwrap();
+        file.set_modified(UNIX_EPOCH + Duration::from_secs(9))
+            .unwrap();
+    }
+
+    fn note_with(checks_contents: bool, change: fn(&Path)) -> Option<u8> {
         let dir = tempfile::tempdir().unwrap();
         let folders = Folders::new(dir.path().into());
         let folder = folders.create().unwrap();
         let file = folder.path.join("tables/a");
         fs::create_dir(folder.path.join("tables")).unwrap();
-        fs::write(&file, "old").unwrap();
-        File::options()
-            .write(true)
-            .open(&file)
-            .unwrap()
-            .set_modified(UNIX_EPOCH + Duration::from_secs(9))
-            .unwrap();
-        folders.keep(&folder, &7_u8).unwrap();
+        write_with_fixed_time(&file, "old");
+        folders.keep(&folder, &7_u8, checks_contents).unwrap();
         drop(folder);
         let note = fs::read(dir.path().join(NOTE)).unwrap();
         assert_eq!(note[..10], *b"QRTSTATE\x01\x10");
-        assert_eq!(
-            note[26..note.len() - 4],
-            *b"\x01\x08tables/a\x03\x09\x00\x07"
-        );
+        assert_eq!(note[26..40], *b"\x01\x08tables/a\x03\x09\x00\x07");
+        let body = checks_contents.then(|| crc32c::crc32c(b"old").to_le_bytes());
+        assert_eq!(note[40..note.len() - 4], *body.as_slice().as_flattened());
         change(&file);
         let kept = folders.take_kept();
         assert_eq!(file.exists(), kept.is_some());
@@ -246,6 +284,13 @@ mod tests {
             "a note serves one start"
         );
         kept.map(|(_, note)| note)
+    }
+
+    #[test]
+    fn contents_are_checked_unless_the_machine_does_that() {
+        let damage = |file: &Path| write_with_fixed_time(file, "odd");
+        assert_eq!(note_with(true, damage), None);
+        assert_eq!(note_with(false, damage), Some(7));
     }
 
     #[test]

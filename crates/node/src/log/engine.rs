@@ -218,6 +218,11 @@ impl<L: ReplicatedLog + Send, S: StateMachine> AnyEngine<S> for TypedEngine<L, S
             return Err(outputs.io.on_end(end));
         }
         outputs.after_turn(engine.replica());
+        if turned.is_ok()
+            && let Some(halted) = engine.replica().halted_between_commands()
+        {
+            return Err(outputs.io.on_end(&End::Halted(halted)));
+        }
         self.publish(&mut outputs.io, publisher);
         turned.map_err(|_| StopReason::Asked)?;
         let (commands, _, reads) = self.engine.replica().open();

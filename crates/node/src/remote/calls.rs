@@ -18,6 +18,7 @@ use super::messages::{
 use super::queries::Queries;
 use crate::Node;
 use crate::log::request::WriteKind;
+use crate::log::retries::NO_ANSWER;
 use crate::runtime::BoxFuture;
 use crate::runtime::system::random;
 
@@ -124,7 +125,7 @@ impl<S: StateMachine> Calls<S> {
             // Boxed, so that the future of a read stays small.
             Call::State { level, after } => Box::pin(self.state(level.after(after))).await,
             Call::Export { id, level, after } => self.export(id, level.after(after)).await,
-            Call::Piece { id, number } => Ok((0, self.exports.piece(id, number).await?)),
+            Call::Piece { id, number } => Box::pin(self.piece(id, number)).await,
             Call::EndExport { id } => {
                 self.exports.close(id);
                 Ok((0, Bytes::new()))
@@ -161,6 +162,18 @@ impl<S: StateMachine> Calls<S> {
                 Bytes::new()
             },
         ))
+    }
+
+    async fn piece(&self, id: u64, number: u64) -> Answer {
+        let piece = self.exports.piece(id, number).await;
+        if piece == Err(RequestError::NoRoom) {
+            // If the disk has failed because the state is damaged, another copy has to give it.
+            let is_sound = |state: &S, _| state.halted().is_none();
+            if self.node.read(ReadLevel::Local, is_sound).await != Ok(true) {
+                return Err(NO_ANSWER);
+            }
+        }
+        Ok((0, piece?))
     }
 
     /// Returns the state in one piece, for older programs. They know only typed machines.

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::nesting::is_too_deep;
+use crate::log::retries::NO_ANSWER;
 use crate::runtime::buffers;
 
 /// A typed state machine that answers the reads of a [`Client`](crate::Client), which cannot send a
@@ -71,6 +72,13 @@ pub trait ClusterMachine: StateMachine {
     /// As [`Queryable::query_view`].
     fn view_for(&self, _query: &Self::Query) -> Option<QueryView<Self::Query, Self::Answer>> {
         None
+    }
+
+    /// Returns `true` if `_answer` only says that this copy is damaged. The client then does not
+    /// get it, and asks another copy. Let [`halted`](StateMachine::halted) report the damage, too,
+    /// so that this copy is restored. The default returns `false`.
+    fn reports_damage(_answer: &Self::Answer) -> bool {
+        false
     }
 
     /// Returns the bytes to propose for the command of a client.
@@ -149,16 +157,23 @@ pub(crate) fn decode_query<M: 'static, S: ClusterMachine>(
         let machine = inner(machine);
         if let Some(view) = machine.view_for(&query) {
             return Started {
-                finish: Box::new(move || encode_answer(&view(query))),
+                finish: Box::new(move || encode_unless_damaged::<S>(&view(query))),
                 has_view: true,
             };
         }
         let answer = machine.answer_query(query);
         Started {
-            finish: Box::new(move || encode_answer(&answer)),
+            finish: Box::new(move || encode_unless_damaged::<S>(&answer)),
             has_view: false,
         }
     }))
+}
+
+fn encode_unless_damaged<S: ClusterMachine>(answer: &S::Answer) -> Result<Bytes, RequestError> {
+    if S::reports_damage(answer) {
+        return Err(NO_ANSWER);
+    }
+    encode_answer(answer)
 }
 
 pub(crate) fn encode_answer<T: Serialize + DeserializeOwned>(

@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::machine::{Query, Started};
 use super::messages::Answer;
 use crate::Node;
-use crate::log::retries::lock;
+use crate::log::retries::{NO_ANSWER, lock};
 use crate::runtime::background::in_task;
 use crate::runtime::tasks::{Spawned, spawn_blocking};
 
@@ -86,6 +86,10 @@ impl Queries {
                 Visit::Answered(started) => return Ok((position.get(), (started.finish)()?)),
                 Visit::OnView(answer) => {
                     let answer = answer.await.map_err(|_| RequestError::Stopped)?;
+                    if answer == Err(NO_ANSWER) {
+                        // Any request lets an idle event loop see that its machine has halted.
+                        let _ = node.peers().await;
+                    }
                     return Ok((position.get(), answer?));
                 }
                 Visit::Panicked => return Err(RequestError::Stopped),

@@ -165,46 +165,63 @@ async fn a_start_uses_the_folder_of_a_clean_stop_and_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_whose_rows_differ_is_rebuilt() {
-    let (mut cluster, database) = start(3).await;
-    database
-        .execute("INSERT INTO t VALUES (0, 'right')", params![])
-        .await
-        .unwrap();
-    let own = Database::new(cluster.host(3).log("a").await.unwrap());
-    cluster.host(3).until_settled().await.unwrap();
-    own.query::<String>("SELECT text FROM t", params![])
-        .await
-        .unwrap();
-    cluster.stop(3).await;
-    // As a faulty disk would do it, without a trace in the file's size or time.
-    let file = databases_in(&cluster.dir(3)).remove(0);
-    let changed = file.metadata().unwrap().modified().unwrap();
-    let plain = rusqlite::Connection::open(&file);
-    assert_eq!(
-        plain.unwrap().execute("UPDATE t SET text = 'wrong'", []),
-        Ok(1)
-    );
-    fs::File::open(&file)
-        .unwrap()
-        .set_modified(changed)
-        .unwrap();
-
-    let own = Database::new(cluster.restart(3).await.unwrap().log("a").await.unwrap());
-    let reads = async |text: &str| {
-        own.query::<String>("SELECT text FROM t", params![])
-            .await
+async fn a_damaged_copy_is_restored_and_its_client_gets_the_right_result() {
+    // A sole copy has to notice it without any message from another host.
+    for (hosts, call) in [
+        (1, "query"),
+        (1, "backup"),
+        (3, "query"),
+        (3, "write"),
+        (3, "backup"),
+    ] {
+        let (mut cluster, database) = start(hosts).await;
+        let insert = database.execute("INSERT INTO t VALUES (0, 'owes 100')", params![]);
+        insert.await.unwrap();
+        cluster.host(1).until_settled().await.unwrap();
+        cluster.stop(1).await;
+        // As a faulty disk would do it, without a trace in the file's size or time.
+        let file = databases_in(&cluster.dir(1)).remove(0);
+        let changed = file.metadata().unwrap().modified().unwrap();
+        let mut bytes = fs::read(&file).unwrap();
+        let row = bytes.windows(8).position(|text| text == b"owes 100");
+        bytes[row.unwrap() + 5] = b'9';
+        fs::write(&file, bytes).unwrap();
+        fs::File::open(&file)
             .unwrap()
-            == [text]
-    };
-    database
-        .execute("UPDATE t SET n = 1", params![])
-        .await
-        .unwrap();
-    until("its folder is replaced", async || !file.exists()).await;
-    cluster.host(3).until_settled().await.unwrap();
-    assert!(reads("right").await);
-    cluster.shutdown().await;
+            .set_modified(changed)
+            .unwrap();
+
+        let backup = cluster.dir(9);
+        let host = cluster.restart(1).await.unwrap();
+        host.until_settled().await.unwrap();
+        assert!(file.exists(), "a clean start does not read the rows");
+        let own = Database::new(host.log("a").await.unwrap());
+        let attempt = async || -> Result<String, Box<dyn std::error::Error>> {
+            Ok(match call {
+                "query" => own.query("SELECT text FROM t", params![]).await?.remove(0),
+                "write" => {
+                    let update = own.execute("UPDATE t SET n = 1 RETURNING text", params![]);
+                    update.await?.rows()?.remove(0)
+                }
+                _ => {
+                    host.backup("a", ReadLevel::Linearizable, &backup).await?;
+                    String::from_utf8_lossy(&fs::read(&backup)?).into()
+                }
+            })
+        };
+        let mut found = attempt().await;
+        until("its folder is replaced", async || !file.exists()).await;
+        if hosts == 1 && found.is_err() {
+            // No other copy could take the call.
+            until("it serves again", async || {
+                found = attempt().await;
+                found.is_ok()
+            })
+            .await;
+        }
+        assert!(found.unwrap().contains("owes 100"), "{call}, {hosts} hosts");
+        cluster.shutdown().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
