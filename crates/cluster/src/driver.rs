@@ -133,7 +133,7 @@ impl LogState {
 
     /// Returns `true` if its state takes no commands, although it has not halted.
     pub(crate) const fn refuses_commands(&self) -> bool {
-        self.copy.differs_since.is_some() || self.copy.is_unstorable
+        self.copy.differs_since.is_some() || self.copy.is_unconfirmed || self.copy.is_unstorable
     }
 
     pub(crate) fn leads(&self) -> bool {

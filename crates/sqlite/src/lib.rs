@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 #![deny(unsafe_code)]
 
+mod build_name;
 mod checksums;
 mod closed;
 mod connection;

@@ -11,6 +11,7 @@ use quorate::{
     RequestError, StateMachine,
 };
 
+use crate::build_name::BUILD_NAME;
 use crate::checksums::{DAMAGED, DatabaseChecksums, USUAL_PAGE_BYTES};
 use crate::readers::Readers;
 use crate::rules::Rules;
@@ -184,6 +185,10 @@ impl ClusterMachine for Sqlite {
 
 impl DiskMachine for Sqlite {
     const CHECKS_ITS_FILES: bool = true;
+
+    fn build() -> Option<String> {
+        Some(BUILD_NAME.clone())
+    }
 
     fn open(_: &LogContext, folder: &Path) -> io::Result<Self> {
         let file = folder.join(DATABASE);

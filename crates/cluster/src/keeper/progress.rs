@@ -139,6 +139,8 @@ fn failure_of(state: &LogState) -> Option<&'static str> {
     let copy = &state.copy;
     if copy.differs_since.is_some() {
         Some("its state differs from that of the other copies")
+    } else if copy.is_unconfirmed {
+        Some("it has run old commands with another build, and no copy has confirmed the result")
     } else if copy.is_unstorable || copy.unsaved == Some(Unsaved::Undecodable) {
         Some("it cannot save its state, because the type does not decode what it has encoded")
     } else {

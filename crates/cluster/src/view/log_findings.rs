@@ -214,9 +214,9 @@ impl Case<'_> {
                 .chain(&report.notes.troubles.0)
             {
                 let goal = match trouble {
-                    Trouble::StateDisputed { .. } | Trouble::SlowsWrites { .. } => {
-                        Some(Goal::Copies)
-                    }
+                    Trouble::BuildChanged { .. }
+                    | Trouble::StateDisputed { .. }
+                    | Trouble::SlowsWrites { .. } => Some(Goal::Copies),
                     // The findings on the full hosts say it.
                     Trouble::QuorumFull | Trouble::MemberMemoryFull
                         if lead.is_none() || hosts.iter().any(|host| view.is_full(*host)) =>

@@ -153,7 +153,12 @@ impl CopyReport {
             | (
                 _,
                 Some(Pace::Stalled(Stall::Failure(_))),
-                Some(told @ (Undecodable | DiskFull | SnapshotFailed)),
+                Some(
+                    told @ (Trouble::BuildUnconfirmed { .. }
+                    | Undecodable
+                    | DiskFull
+                    | SnapshotFailed),
+                ),
             ) => told.clone(),
             (Condition::Failed { why, .. }, ..) => Trouble::Failed(why.clone()),
             (Condition::Held(why), ..) => Trouble::Held(why.clone()),

@@ -1,7 +1,7 @@
 //! Troubles of one copy, and the one function that finds them in its record.
 
 use quorate_core::{NodeId, Position};
-use quorate_host::engine::Unsaved;
+use quorate_host::engine::{CopyStatus, Unsaved};
 use serde::{Deserialize, Serialize};
 
 use crate::LogState;
@@ -53,6 +53,14 @@ pub enum Trouble {
         leader: NodeId,
     },
     NoRoomToFetch,
+    BuildUnconfirmed {
+        former: String,
+        present: String,
+    },
+    BuildChanged {
+        former: String,
+        present: String,
+    },
 }
 
 impl Trouble {
@@ -74,12 +82,14 @@ impl Trouble {
             }),
             state.hangs().then_some(Self::Hangs),
             copy.differs_since.map(|_| Self::StateDiffers),
+            Self::of_builds(copy).filter(|_| copy.is_unconfirmed),
             state.is_exhausted.then_some(Self::DiskExhausted),
             (is_unsaved(Unsaved::Undecodable) || copy.is_unstorable).then_some(Self::Undecodable),
             (copy.is_disk_full && !state.is_exhausted).then_some(Self::DiskFull),
             (is_unsaved(Unsaved::NoRoom) && !copy.is_disk_full).then_some(Self::SnapshotFailed),
             copy.is_memory_full.then_some(Self::MemoryFull),
             (!copy.damaged_files.is_empty()).then_some(Self::FilesDamaged),
+            Self::of_builds(copy).filter(|_| !copy.is_unconfirmed),
             waits_for.map(Self::Waiting),
             state
                 .fetch
@@ -98,6 +108,20 @@ impl Trouble {
                 .map(|laggard| Self::SlowsWrites { laggard }),
         ];
         all.into_iter().flatten().collect()
+    }
+
+    fn of_builds(copy: &CopyStatus) -> Option<Self> {
+        let present = copy.build.clone()?;
+        let former = copy
+            .former_build
+            .as_deref()
+            .unwrap_or("another build")
+            .to_owned();
+        Some(if copy.is_unconfirmed {
+            Self::BuildUnconfirmed { former, present }
+        } else {
+            Self::BuildChanged { former, present }
+        })
     }
 
     pub(super) fn fetching(stored: u64, size: u64) -> Self {

@@ -74,6 +74,14 @@ table! {
         step: "see that {hosts} all run. If they do, make `apply` deterministic, and restart them \
                one at a time. If the states still differ, restore the log from a backup",
         server: "see that {hosts} all run. If they do, add a member, so that a majority can decide";
+    Self::BuildUnconfirmed { former, present } => "build_unconfirmed",
+        "the copy on {hosts} does not serve: it has run commands of {former} again with {present}, \
+         and no copy has confirmed the result",
+        step: "if that lasts, start {hosts} with {former}, and stop it cleanly before the update. \
+               Or accept that old writes may have other results, with `accept_build({present:?})`";
+    Self::BuildChanged { former, present } => "build_changed",
+        "the copy on {hosts} takes complete snapshots, as {present} has replaced {former}",
+        step: "wait until {hosts} has taken them, before you stop another host";
     Self::Undecodable => "undecodable",
         "it cannot save its state on {hosts}, because the type does not decode what it has encoded",
         step: "correct the serde attributes of the state, and restart {hosts} with that program";

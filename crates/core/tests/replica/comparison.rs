@@ -171,3 +171,27 @@ fn a_wrong_state_that_cannot_be_rebuilt_ends_the_member() {
         );
     }
 }
+
+#[test]
+fn an_unconfirmed_state_is_held_back_until_another_member_has_it() {
+    for role in [Order::Follow(2, 2), Order::Lead(2)] {
+        let (mut bench, early) = follower();
+        let own = bench.pass(2000).digest().unwrap();
+        let (mut bench, _) = follower();
+        bench.order(Order::Last(3)).replica.await_confirmation();
+        let withheld = bench.order(role).pass(2000).digest().unwrap();
+        assert_eq!(withheld.at, Position::ZERO);
+        for other in [withheld, early, wrong(own)] {
+            bench.hear_digest(|info| info.state = Some(other)).seen();
+            bench.submit(1, b"c");
+            assert!(bench.seen()[0].starts_with("Fail 1: overloaded"));
+        }
+        bench.hear_digest(|info| info.state = Some(own));
+        assert!(!bench.replica.is_unconfirmed());
+        assert_eq!(bench.digest(), Some(own));
+
+        let mut empty = Bench::new();
+        empty.hear_digest(|info| info.state = Some(withheld));
+        assert!(empty.replica.is_unconfirmed());
+    }
+}

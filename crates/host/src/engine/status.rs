@@ -46,6 +46,8 @@ pub struct CopyStatus {
     pub disputed_since: Option<Position>,
     /// The same at once, although a majority may yet decide.
     pub undecided_since: Option<Position>,
+    /// `true` if it has run old commands with another build, until a copy confirms the result.
+    pub is_unconfirmed: bool,
     /// `true` if its disk is full.
     pub is_disk_full: bool,
     /// `true` if its disk is so full that it takes no entries, not even deletes.
@@ -91,6 +93,10 @@ pub struct CopyStatus {
     pub files_checked_at: Option<SystemTime>,
     /// Names of the files that were damaged then.
     pub damaged_files: Vec<String>,
+    /// Build of its state machine. It is only filled in if there is trouble with builds.
+    pub build: Option<String>,
+    /// Another build, whose commands a start after a crash would run again.
+    pub former_build: Option<String>,
     /// Command that its state machine could not apply.
     pub halted: Option<Halted>,
     /// `true` once its event loop has ended for good.
@@ -161,6 +167,7 @@ impl CopyStatus {
             differs_since: None,
             disputed_since: None,
             undecided_since: None,
+            is_unconfirmed: false,
             is_disk_full: false,
             is_exhausted: false,
             is_memory_full: false,
@@ -192,6 +199,8 @@ impl CopyStatus {
             history: None,
             files_checked_at: None,
             damaged_files: Vec::new(),
+            build: None,
+            former_build: None,
             halted: None,
             has_ended: false,
             applying_for: Duration::ZERO,
@@ -216,6 +225,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         copy.differs_since = replica.differs_since();
         copy.disputed_since = replica.disputed_since();
         copy.undecided_since = replica.undecided_since();
+        copy.is_unconfirmed = replica.is_unconfirmed();
 
         let space = replica.disk_space(self.now);
         copy.is_disk_full = space.is_full;

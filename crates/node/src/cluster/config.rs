@@ -34,6 +34,7 @@ pub struct ClusterConfig {
     pub(super) host: HostConfig,
     pub(super) settings: Settings,
     pub(super) kinds: Kinds,
+    pub(super) accepted_builds: Vec<String>,
     pub(super) timing: Timing,
     /// Timing of the log of the catalog, if that is not the one of all others.
     pub(super) catalog_timing: Option<Timing>,
@@ -66,6 +67,7 @@ impl ClusterConfig {
             host,
             settings: Settings::new(id, record, seeds),
             kinds: Kinds::default(),
+            accepted_builds: Vec::new(),
             timing: DEFAULT_TIMING,
             catalog_timing: None,
             port: PortConfig::default(),
@@ -111,6 +113,16 @@ impl ClusterConfig {
     /// durability `memory`.
     pub fn machine_on_disk<S: DiskMachine>(self, kind: impl Into<String>) -> Self {
         self.with_kind(kind.into(), Kind::new::<S>(Constructors::on_disk::<S>()))
+    }
+
+    /// Lets copies serve that have run old commands again with this [`build`](DiskMachine::build),
+    /// although no other copy confirms the result. The health names the build while they wait.
+    ///
+    /// **Acknowledged writes may then have another result.** It is safer to start the former build
+    /// once more, and to stop it with `shutdown`.
+    pub fn accept_build(mut self, build: impl Into<String>) -> Self {
+        self.accepted_builds.push(build.into());
+        self
     }
 
     fn with_kind(mut self, name: String, kind: Kind) -> Self {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use quorate_core::{MalformedSnapshot, StateMachine};
 use quorate_host::KeptState;
 
+use super::builds::Builds;
 use super::machine::{AnyMachine, Boxed, Chunks, Erased};
 use super::{DiskMachine, LogContext};
 use crate::embedded::folders::{Folder, Folders};
@@ -24,6 +25,7 @@ pub(super) enum Constructors {
         load: fn(&LogContext, &Path, Chunks<'_>) -> io::Result<Boxed>,
         close: fn(Boxed) -> io::Result<()>,
         checks_its_files: bool,
+        build: fn() -> Option<String>,
     },
 }
 
@@ -43,6 +45,7 @@ impl Constructors {
             load: |log, folder, chunks| Ok(Box::new(Erased(S::load(log, folder, chunks)?))),
             close: |machine| Erased::<S>::unwrap(machine).close(),
             checks_its_files: S::CHECKS_ITS_FILES,
+            build: S::build,
         }
     }
 
@@ -51,8 +54,18 @@ impl Constructors {
     }
 
     /// Returns the factory for the log with this name. Machines on disk get folders below `root`.
-    pub(super) fn factory(&self, name: String, root: PathBuf) -> Factory {
+    pub(super) fn factory(
+        &self,
+        name: String,
+        root: PathBuf,
+        accepted_builds: &[String],
+    ) -> Factory {
+        let build = match self {
+            Self::OnDisk { build, .. } => build(),
+            Self::InMemory { .. } => None,
+        };
         Factory {
+            builds: build.map(|build| Arc::new(Builds::new(&root, build, accepted_builds))),
             constructors: self.clone(),
             log: Arc::new(LogContext { name }),
             folders: Arc::new(Folders::new(root)),
@@ -66,6 +79,7 @@ pub(super) struct Factory {
     constructors: Constructors,
     log: Arc<LogContext>,
     folders: Arc<Folders>,
+    pub(super) builds: Option<Arc<Builds>>,
 }
 
 /// Logs why a machine on disk could not load a snapshot, and returns the error for the copy.
@@ -79,8 +93,8 @@ pub(super) fn not_loaded(log: &LogContext, error: &io::Error) -> MalformedSnapsh
 
 impl Factory {
     /// Returns the folders of its machines, if they have any.
-    pub(super) fn folders(&self) -> Option<Arc<Folders>> {
-        self.can_keep().then(|| Arc::clone(&self.folders))
+    pub(super) fn folders(&self) -> Option<&Arc<Folders>> {
+        self.can_keep().then_some(&self.folders)
     }
 
     fn wrap(&self, inner: Boxed, folder: Option<Arc<Folder>>) -> AnyMachine {
@@ -129,6 +143,12 @@ impl Machines<AnyMachine> for Factory {
 
     fn can_keep(&self) -> bool {
         self.constructors.is_on_disk()
+    }
+
+    fn needs_confirmation(&self, replays: bool) -> io::Result<bool> {
+        self.builds
+            .as_ref()
+            .map_or(Ok(false), |builds| builds.on_start(replays))
     }
 
     fn keep(&self, KeptState { machine, note }: KeptState<AnyMachine>) {

@@ -7,6 +7,7 @@
 //! functions that return a [`Pending`], because an `async fn` is compiled again in each program.
 
 mod backup;
+mod builds;
 mod config;
 mod error;
 mod factory;
@@ -125,6 +126,8 @@ impl Cluster {
         let (view, views) = watch::channel(View::default());
         let program = Typed {
             kinds: Arc::clone(&kinds),
+            accepted_builds: config.accepted_builds.into(),
+            renewals: tokio::sync::Semaphore::new(builds::RENEWALS_MAX).into(),
             timing: config.timing,
             catalog_timing: config.catalog_timing,
             timeouts,

@@ -31,6 +31,16 @@ pub trait DiskMachine: ClusterMachine {
     /// compares their checksums.
     const CHECKS_ITS_FILES: bool = false;
 
+    /// Returns a short name for the build of the code that runs the commands, if another build
+    /// could give a stored command another result. The default is `None`.
+    ///
+    /// After a clean stop, a copy with a new build takes complete snapshots, so that it never runs
+    /// the old commands again. After a crash it has to run them. It then serves only once a copy
+    /// that did not has the same digest, or with [`accept_build`](crate::ClusterConfig::accept_build).
+    fn build() -> Option<String> {
+        None
+    }
+
     /// Opens the state that [`Self::close`] has left in `folder`. In an empty folder, it creates the
     /// state before the first command.
     ///

@@ -286,7 +286,9 @@ fn read(
         if !(kind.codec)().needs_its_chunks && is_later_state(chunks.peek(), kind.version) {
             return Err(undecodable("a later version has written it"));
         }
-        let factory = kind.constructors.factory(restore.name.clone(), folders);
+        let factory = kind
+            .constructors
+            .factory(restore.name.clone(), folders, &[]);
         let state = factory
             .restore(&mut chunks)
             .map_err(|why| undecodable(why.0))?;

@@ -10,16 +10,16 @@ use quorate_cluster::{
 };
 use quorate_core::parts::CollectTree;
 use quorate_journal::JournalError;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
-use super::factory::Constructors;
+use super::factory::{Constructors, Factory};
 use super::kind::Kinds;
 use super::leadership::Fence;
 use super::machine::AnyMachine;
 use super::view::{CatalogLog, Serving, View};
 use crate::embedded::copy::{OpenCopy, open_copy};
 use crate::embedded::driver::Driver;
-use crate::embedded::folders::{self, Folders};
+use crate::embedded::folders;
 use crate::embedded::program::Program;
 use crate::log::retries::Retrying;
 
@@ -31,13 +31,16 @@ use crate::{Host, HostError, LogConfig, SessionConfig};
 /// Receiver of the requests for a copy.
 pub(super) enum Receiver {
     Catalog(Arc<CatalogLog>),
-    Clients(Arc<Calls<AnyMachine>>, Arc<Fence>, Option<Arc<Folders>>),
+    Clients(Arc<Calls<AnyMachine>>, Arc<Fence>, Arc<Factory>),
 }
 
 type Opened = BoxFuture<'static, Result<OpenCopy<Receiver>, HostError>>;
 
 pub(super) struct Typed {
     pub(super) kinds: Arc<Kinds>,
+    pub(super) accepted_builds: Arc<[String]>,
+    /// Turns of the copies that replace their snapshots for a new build.
+    pub(super) renewals: Arc<Semaphore>,
     pub(super) timing: Timing,
     pub(super) catalog_timing: Option<Timing>,
     pub(super) timeouts: SessionConfig,
@@ -94,6 +97,7 @@ impl Program for Typed {
             .filter(|_| id == CopyId::CATALOG)
             .unwrap_or(self.timing);
         let timeouts = self.timeouts;
+        let accepted = Arc::clone(&self.accepted_builds);
         Box::pin(async move {
             let kind = kinds.0.get(&opening.kind);
             let constructors = match kind {
@@ -108,14 +112,13 @@ impl Program for Typed {
                 }
             };
             let root = folders::of_copy(&host.dir(), &Self::name(id));
-            let factory = Arc::new(constructors.factory(opening.name.clone(), root));
-            let folders = factory.folders();
+            let factory = Arc::new(constructors.factory(opening.name.clone(), root, &accepted));
             let mut log = LogConfig::with_timing(
                 opening.policy,
                 opening.generation,
                 &opening.voters,
                 timing,
-                factory,
+                Arc::<Factory>::clone(&factory),
             );
             log.label = Some(opening.name);
             let log = log.draws_sessions(opening.draws_sessions);
@@ -124,7 +127,7 @@ impl Program for Typed {
                 Some(kind) => Receiver::Clients(
                     Arc::new(Calls::new(node.clone(), (kind.codec)())),
                     Arc::new(Fence::new(node.clone())),
-                    folders,
+                    factory,
                 ),
                 None => Receiver::Catalog(Arc::new(CatalogLog {
                     node: node.clone(),
@@ -136,7 +139,13 @@ impl Program for Typed {
     }
 
     fn describe(copy: &Receiver, state: &mut LogState) {
-        if let Receiver::Clients(.., Some(folders)) = copy {
+        let Receiver::Clients(.., factory) = copy else {
+            return;
+        };
+        if let Some(builds) = &factory.builds {
+            builds.describe(&mut state.copy);
+        }
+        if let Some(folders) = factory.folders() {
             // A few short commands can fill a large database.
             let bytes = folders.bytes(state.applied);
             state.snapshot_bytes = state.snapshot_bytes.max(bytes);
@@ -159,7 +168,7 @@ impl Program for Typed {
                 .and_then(|copy| copy.log.as_ref()?.history);
             match (receiver, history) {
                 (Receiver::Catalog(own), _) if keeper.is_confirmed() => log = Some(Arc::clone(own)),
-                (Receiver::Clients(calls, fence, _), Some(history)) if keeper.serves(id) => {
+                (Receiver::Clients(calls, fence, factory), Some(history)) if keeper.serves(id) => {
                     let own = health
                         .log_with_id(id.log)
                         .and_then(|log| log.copy_on(driver.id));
@@ -171,6 +180,12 @@ impl Program for Typed {
                         Availability::Here | Availability::Down(_) => Presence::Behind,
                         Availability::At(_) => Presence::Absent,
                     };
+                    if let Some(builds) = &factory.builds
+                        && presence == Presence::Live
+                        && builds.has_former()
+                    {
+                        builds.renew(&driver.open[&id].node, &driver.program.renewals);
+                    }
                     let copy = Serving {
                         history,
                         presence,

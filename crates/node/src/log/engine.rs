@@ -47,6 +47,9 @@ pub(crate) trait AnyEngine<S: StateMachine>: Send {
     /// Calls [`Engine::stop`].
     fn stop(&mut self, keeps_machine: bool);
 
+    /// Holds the state back until another member has confirmed it.
+    fn await_confirmation(&mut self);
+
     /// Ends the engine. Returns its machine, if that has the state of the newest snapshot.
     fn into_machine(self: Box<Self>) -> Option<(S, StateNote)>;
 
@@ -253,6 +256,10 @@ impl<L: ReplicatedLog + Send, S: StateMachine> AnyEngine<S> for TypedEngine<L, S
             self.engine.keep_machine();
         }
         self.engine.stop();
+    }
+
+    fn await_confirmation(&mut self) {
+        self.engine.replica_mut().await_confirmation();
     }
 
     fn into_machine(self: Box<Self>) -> Option<(S, StateNote)> {

@@ -15,6 +15,12 @@ pub(crate) trait Machines<S>: Send + Sync {
         false
     }
 
+    /// Returns `true` if another member has to confirm the state of this start. It `_replays` old
+    /// commands unless it uses the machine that was kept.
+    fn needs_confirmation(&self, _replays: bool) -> io::Result<bool> {
+        Ok(false)
+    }
+
     fn keep(&self, _: KeptState<S>) {}
 
     /// Removes the machine that it has kept. Deletes what is left of all others.

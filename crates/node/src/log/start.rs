@@ -1,5 +1,6 @@
 //! Start of one run of a log: recovery, and the connection of its parts.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -130,8 +131,18 @@ impl<S: StateMachine> Log<S> {
         let empty = machines.empty().map_err(|error| {
             JournalError::Config(format!("cannot create the state machine: {error}"))
         })?;
-        let state = store.load_kept_state(empty, kept, &snapshot_loading::load)?;
-        Ok(Found {
+        let has_loaded = Cell::new(false);
+        let state = store.load_kept_state(empty, kept, &|files, snapshot, restore| {
+            has_loaded.set(true);
+            snapshot_loading::load(files, snapshot, restore)
+        })?;
+        let replays = has_loaded.get() || state.restored.snapshot().is_none();
+        let needs_confirmation = machines.needs_confirmation(replays).map_err(|error| {
+            JournalError::Config(format!(
+                "cannot read which build has run its commands: {error}"
+            ))
+        })?;
+        let mut found = Found {
             identity: RunIdentity {
                 id: self.parts.config.id,
                 incarnation: store.incarnation(),
@@ -141,7 +152,11 @@ impl<S: StateMachine> Log<S> {
             disk,
             stream: store.stream(),
             member: (self.program.recover)(store, state, &self.parts)?,
-        })
+        };
+        if needs_confirmation {
+            found.member.engine.await_confirmation();
+        }
+        Ok(found)
     }
 
     /// Returns the I/O of a run, without its journal.

@@ -225,6 +225,26 @@ async fn a_damaged_copy_is_restored_and_its_client_gets_the_right_result() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn short_but_slow_commands_lead_to_a_complete_snapshot() {
+    let (cluster, database) = start(1).await;
+    // No command has this text, so outside the machine's folder only a complete snapshot does.
+    let insert = database.execute("INSERT INTO t VALUES (0, upper('in the state'))", params![]);
+    insert.await.unwrap();
+    let slow = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 3e5) \
+                SELECT count(*) FROM n";
+    let mut search = Command::new("grep");
+    search
+        .args(["-rqs", "--exclude-dir=state", "IN THE STATE"])
+        .arg(cluster.dir(1));
+    until("a snapshot has the row", async || {
+        database.execute(slow, params![]).await.unwrap();
+        search.status().unwrap().success()
+    })
+    .await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_planner_knows_the_size_of_a_database_that_a_short_command_has_filled() {
     let (cluster, database) = start(1).await;
     database

@@ -53,7 +53,10 @@ async fn host() {
         dir,
         (1..).map(NodeId).zip(seeds.iter().copied()),
     );
-    let config = config.address(address).client_address(clients);
+    let mut config = config.address(address).client_address(clients);
+    if let Some(build) = crate::builds::install() {
+        config = config.accept_build(build);
+    }
     let cluster = Cluster::start(config.machine_on_disk::<Sqlite>("sqlite"))
         .await
         .unwrap();
@@ -83,6 +86,11 @@ async fn carry_out(cluster: &Cluster, order: &str) -> Result<String, ClusterErro
         ["read"] => {
             let database = Database::new(cluster.log(LOG).await?);
             database.query::<i64>("SELECT 1", Vec::new()).await.unwrap();
+        }
+        ["cents"] => {
+            let database = Database::new(cluster.log(LOG).await?);
+            let cents = database.query::<i64>("SELECT cents FROM t", Vec::new());
+            return Ok(format!("{:?}", cents.await));
         }
         _ => return Ok(cluster.health().await.to_string()),
     }

@@ -22,6 +22,14 @@ pub struct StateDigest {
 }
 
 impl StateDigest {
+    /// Stands for the digest of an [unconfirmed](super::unconfirmed) state. No digest is taken at
+    /// log index zero, so earlier releases compare it with none.
+    pub(super) const WITHHELD: Self = Self {
+        at: Position::ZERO,
+        version: 0,
+        digest: 0,
+    };
+
     /// Combines the version of a state machine's digest with the epoch of its last entry.
     pub(super) fn version_of(epoch: Option<Epoch>, version: u16) -> u64 {
         // Two members can be promoted by force in the same round. The product spreads all bits of an id over the upper ones.
@@ -64,6 +72,11 @@ impl Digests {
 
     /// Adds a digest of another member. Returns `false` if it is known.
     pub(super) fn report(&mut self, from: NodeId, digest: StateDigest, is_copy: bool) -> bool {
+        if digest == StateDigest::WITHHELD {
+            let latest = self.others.get_or_default(from);
+            latest.retain(|known| *known == digest);
+            return add(latest, digest);
+        }
         let counts = !is_copy && add(self.witnessed.get_or_default(from), digest);
         add(self.others.get_or_default(from), digest) || counts
     }
@@ -139,6 +152,31 @@ impl Digests {
         !self.overruled.contains(&other) && open.any(|digest| self.own.contains(digest))
     }
 
+    /// Returns `true` if a member that is not overruled has this member's state at `first` or later.
+    pub(super) fn is_shared_since(&self, first: Position) -> bool {
+        let trusted = self
+            .others
+            .iter()
+            .filter(|(id, _)| !self.overruled.contains(id));
+        let mut theirs = trusted.flat_map(|(_, latest)| latest);
+        theirs.any(|digest| digest.at >= first && self.own.contains(digest))
+    }
+
+    /// Returns `true` if another member waits for a digest that confirms its state.
+    pub(super) fn has_unconfirmed(&self) -> bool {
+        self.others
+            .values()
+            .any(|latest| latest.back() == Some(&StateDigest::WITHHELD))
+    }
+
+    /// Returns `true` if another member could confirm this member's state.
+    pub(super) fn has_witness(&self, members: &[Member], own: NodeId) -> bool {
+        let last = |id| self.others.get(id).and_then(VecDeque::back);
+        members
+            .iter()
+            .any(|member| member.id != own && last(&member.id) != Some(&StateDigest::WITHHELD))
+    }
+
     /// Returns `true` if a member's last digest contradicts the majority.
     pub(super) fn has_dissenter(&self) -> bool {
         let last = self.others.values().filter_map(VecDeque::back);
@@ -185,6 +223,11 @@ impl Digests {
     /// Removes the digests of this member, because its state is replaced.
     pub(super) fn clear_own(&mut self) {
         self.own.clear();
+    }
+
+    /// Removes the digests of another member.
+    pub(super) fn forget(&mut self, id: NodeId) {
+        self.others.remove(&id);
     }
 
     /// Removes the digests of the other members, because the leader has changed.

@@ -15,6 +15,7 @@
 
 mod copies;
 mod digests;
+mod unconfirmed;
 
 use alloc::format;
 
@@ -49,12 +50,15 @@ pub(super) struct Comparison {
     contested: Option<Position>,
     /// Log index at which the members differ, if there has been no majority for some time.
     disputed: Option<Position>,
-    /// `true` if this member leads, and the last digest of some member contradicts the majority.
+    /// `true` if this member leads, and the last digest of some member contradicts the majority
+    /// or is withheld.
     contradicted: bool,
     /// Last epoch in which this member gave up leadership for that reason.
     left: Epoch,
     /// Time at which the leader may add another entry for a comparison.
     again: Option<Instant>,
+    /// Last log index whose command another build may have run, while the state is unconfirmed.
+    last_old: Position,
     /// Last log index that changed the state.
     changed: Position,
     /// Log index of the last digest, which lacks a change, and the time at which the leader adds an entry for another one.
@@ -160,6 +164,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let is_newer = |own: &StateDigest| wrong.is_none_or(|wrong| own.at >= wrong.at);
         let own = digests.own().filter(is_newer).or(*wrong);
         info.state = own.filter(|_| self.log.is_sound());
+        if self.is_unconfirmed() {
+            info.state = Some(StateDigest::WITHHELD);
+        }
         info.overruled = self.condition.differs_since().is_some();
         (info.copied, info.confirmed) = (self.is_copy(), self.comparison.copies.confirmed);
         if self.leads() {
@@ -169,6 +176,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Processes the digests that `from` sends.
     pub(super) fn on_digests(&mut self, from: NodeId, info: &SenderInfo) {
+        self.share_doubt(info);
         if !self.log.configuration().contains(from) && self.leading.status.leader != Some(from) {
             return;
         }
@@ -182,6 +190,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         {
             comparison.digests.set_overruled(from, info.overruled);
             comparison.due |= comparison.digests.report(from, state, info.copied);
+        }
+        if self.condition.is_unconfirmed() && info.sent.is_some() && info.state.is_none() {
+            // That member has started again without doubt, and has no digest yet.
+            comparison.digests.forget(from);
         }
         if leader == Some(from) {
             comparison.disputed = info.disputed;
@@ -203,16 +215,19 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     fn judge_state(&mut self, now: Instant, out: &mut Effects<L, S>) {
+        if self.is_unconfirmed() {
+            self.seek_confirmation();
+        }
         if self.leads()
             && let Ok(quorum) = self.log.configuration().quorum()
         {
-            let is_copy = self.is_copy();
+            let is_copy = self.is_copy() || self.is_unconfirmed();
             let digests = &mut self.comparison.digests;
             digests.set_overruled(self.config.id, self.condition.differs_since().is_some());
             let members = self.log.configuration().members();
             digests.count(self.config.id, is_copy, &quorum, members);
             self.comparison.disputed = digests.disputed();
-            self.comparison.contradicted = digests.has_dissenter();
+            self.comparison.contradicted = digests.has_dissenter() || digests.has_unconfirmed();
         }
         let Comparison {
             digests, contested, ..
@@ -271,7 +286,14 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Adds an entry if a member waits for the next comparison, and no client writes.
     fn provoke_comparison(&mut self, clock: Clock, out: &mut Effects<L, S>) {
-        if !self.condition.is_wrong() && !self.comparison.contradicted {
+        let is_awaited = if self.is_unconfirmed() {
+            // Without a witness, the entries would only fill a log that cannot be compacted.
+            let members = self.log.configuration().members();
+            self.comparison.digests.has_witness(members, self.config.id)
+        } else {
+            self.condition.is_wrong() || self.comparison.contradicted
+        };
+        if !is_awaited {
             self.comparison.again = None;
             if self.is_unseen(clock.now) {
                 self.propose_for_comparison(clock, out);

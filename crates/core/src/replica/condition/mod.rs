@@ -13,6 +13,7 @@ use crate::{Halted, Position, SnapshotMeta};
 
 /// Everything that restricts the use of a member's state. The default is a healthy state.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(super) struct Condition {
     /// Snapshot that the driver loads to replace the state.
     loading: Option<SnapshotMeta>,
@@ -26,6 +27,8 @@ pub(super) struct Condition {
     rebuilding: bool,
     /// `true` if the state differed again after it was rebuilt.
     lost: bool,
+    /// `true` if another build has computed the state, until a member confirms it.
+    unconfirmed: bool,
 }
 
 /// The point at which the member has to end.
@@ -120,6 +123,16 @@ impl Condition {
         }
     }
 
+    /// Records that the state needs the confirmation of another member.
+    pub(super) const fn on_unconfirmed(&mut self) {
+        self.unconfirmed = true;
+    }
+
+    /// Records that another member has confirmed the state.
+    pub(super) const fn on_confirmed(&mut self) {
+        self.unconfirmed = false;
+    }
+
     /// Records that the state equals the majority's.
     pub(super) const fn on_match(&mut self) {
         self.differs = None;
@@ -151,14 +164,14 @@ impl Condition {
     ///
     /// After a panic, [`Self::failed_command`] restricts the reads of clients further.
     pub(super) const fn may_read(&self) -> bool {
-        !self.is_loading() && !self.is_wrong()
+        !self.is_loading() && !self.is_wrong() && !self.unconfirmed
     }
 
     /// Fails if the state cannot give the right reply to a new command.
     pub(super) const fn may_propose(&self, retry_after: Duration) -> Result<(), RequestError> {
         if self.panicked.is_some() {
             Err(RequestError::Stopped)
-        } else if self.is_wrong() {
+        } else if self.is_wrong() || self.unconfirmed {
             Err(RequestError::Overloaded { retry_after })
         } else {
             Ok(())
@@ -167,6 +180,10 @@ impl Condition {
 
     /// Returns `true` if a snapshot of the state may be taken. It is `urgent` if the log is full.
     pub(super) const fn may_snapshot(&self, urgent: bool) -> bool {
+        if self.unconfirmed {
+            // The former build must still find the commands.
+            return false;
+        }
         // A rebuilt state can only be compared after further entries, which a full log does not take.
         self.may_read() || urgent && !self.is_loading() && !self.is_rebuilding()
     }
@@ -191,6 +208,10 @@ impl Condition {
 
     pub(super) const fn is_loading(&self) -> bool {
         self.loading.is_some()
+    }
+
+    pub(super) const fn is_unconfirmed(&self) -> bool {
+        self.unconfirmed
     }
 
     pub(super) const fn is_saving(&self) -> bool {
