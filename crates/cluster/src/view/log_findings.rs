@@ -168,6 +168,14 @@ impl Case<'_> {
         // In a founding or a move, copies catch up as they should.
         let is_placed = log.history.is_some() && log.change.is_none();
         for &host in log.hosts.iter().chain(&log.readers) {
+            if self
+                .health
+                .findings
+                .iter()
+                .any(|known| known.cause == Cause::Dead(host))
+            {
+                continue;
+            }
             let copy = self
                 .health
                 .copy_on(host)

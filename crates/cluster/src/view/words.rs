@@ -239,7 +239,7 @@ table! {
         step: "if that lasts, open the page of a host that has it";
 
     Self::Drained(host) => "drained", "host {host} is drained";
-    Self::Dead(host) => "dead", "host {host} is dead";
+    Self::Dead(host) => "dead", "host {host} is dead", step: "start host {host} if you can";
     Self::CannotTake(host) => "cannot_take", "host {host} cannot take a copy now",
         step: "start or remove host {host}, or name other hosts";
     Self::OtherHostsNamed => "other_hosts", "an operator has named other hosts";
@@ -396,10 +396,8 @@ impl Finding {
             words.what += &remedy.what;
             words.step = match (words.step, remedy.step) {
                 // Mending a copy is as good as replacing it.
-                (Some(own), Some(other))
-                    if self.trouble().is_some_and(|own| *own != Trouble::Silent) =>
-                {
-                    Some(format!("{own}. To replace the copy, {other}"))
+                (Some(own), Some(other)) if self.remedy == Some(Remedy::NoHost) => {
+                    Some(format!("{other}, or {own}"))
                 }
                 (own, other) => other.or(own),
             };
