@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use quorate_core::Position;
+use quorate_core::{Position, RoleKind};
+use quorate_host::engine::CopyStatus;
 
 use crate::checker::{Verdict, Violation};
-use crate::world::World;
+use crate::world::{At, World};
 use crate::{ExtraFault, ExtraFaultKind, Moment};
 
 /// Time within which a live member applies what was committed.
@@ -74,11 +75,22 @@ impl World<'_> {
         let is_met = self.all_of(0).take(self.plan.members).all(|at| {
             let state = self[at].running.as_ref().map(|running| &running.state);
             state.is_some_and(|state| state.applied >= goal && !state.slows_writes)
+                || self.is_outpaced_learner(at)
         });
         match &mut self.large_state {
             Some(large) if is_met => large.goal = Goal::Met,
             _ => self.set_catching_up_goal(),
         }
+    }
+
+    /// Returns `true` for a member without a vote whose fetches get no shorter. No write is slowed
+    /// for it, so it cannot catch up while the clients write faster than snapshots may be sent.
+    fn is_outpaced_learner(&self, at: At) -> bool {
+        self[at].running.as_ref().is_some_and(|running| {
+            let mut copy = CopyStatus::new(running.state.status);
+            running.engine.describe(&mut copy);
+            copy.log.role == RoleKind::Learner && copy.fetch.is_some_and(|fetch| fetch.attempt > 1)
+        })
     }
 
     /// Checks that a goal was met while the clients wrote.
