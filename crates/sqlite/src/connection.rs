@@ -20,12 +20,26 @@ const VALUE_OVERHEAD: usize = 16;
 /// Number of compiled statements that a connection keeps.
 const CACHED_MAX: usize = 64;
 
-/// Does `work` with enough stack for this many bytes of SQL.
+/// Returns the stack that SQLite may need to compile this SQL, in bytes.
 ///
-/// SQLite compiles nested queries, views and triggers by recursion without a limit. An overflow would
-/// end all hosts of the log, and again at each start.
-pub(crate) fn with_stack_for<T>(sql_bytes: usize, work: impl FnOnce() -> T) -> T {
-    let stack = (1 << 20) + 128 * sql_bytes;
+/// A single sign can add a level to an expression. To count all bytes that high would let ordinary
+/// commands allocate a stack. Unoptimised, a level takes up to 770 bytes, also for `NOT` or `OR`.
+pub(crate) fn stack_of(sql: &str) -> usize {
+    let is_sign = |byte: &u8| {
+        matches!(
+            byte,
+            b'%' | b'&' | b'(' | b'*' | b'+' | b'-' | b'/' | b'<'..=b'?' | b'|' | b'~'
+        )
+    };
+    208 * sql.len() + 688 * sql.bytes().filter(is_sign).count()
+}
+
+/// Does `work` with enough stack for SQL that [needs](stack_of) this many bytes.
+///
+/// SQLite compiles nested queries, views, triggers and generated columns by recursion without a
+/// limit. An overflow would end all hosts of the log, and again at each start.
+pub(crate) fn with_stack_for<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
+    let stack = (1 << 20) + bytes;
     stacker::maybe_grow(stack, stack, work)
 }
 
@@ -57,6 +71,7 @@ impl Room {
 
 pub(crate) struct Connection {
     pub(crate) raw: rusqlite::Connection,
+    /// Declared behind the connection, whose tracer points to it.
     pub(crate) guard: Guard,
     /// Declared behind the connection, which uses it until it is closed.
     _vfs: Arc<Vfs>,
@@ -131,6 +146,7 @@ impl Connection {
             let mut notes = self.guard.notes();
             notes.phase = phase;
             notes.refusal = None;
+            notes.running = None;
             notes.is_recursive &= phase != Phase::Compiling;
             notes.has_dated_plan &= phase != Phase::Compiling;
         }

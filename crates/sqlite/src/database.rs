@@ -134,13 +134,15 @@ impl Database {
     /// A cancelled call may still apply the migration that it has sent. It is safe to repeat.
     pub async fn migrate(&self, migrations: &[&str]) -> Result<(), Error> {
         let mut state = self.state().await?;
-        if state.is_none() {
-            for (number, script) in (1..).zip(migrations).skip(self.applied().await?) {
-                let script = (*script).to_owned();
-                self.send(Command::Migration { number, script }).await?;
-            }
-            // A new log switches before its first command, and may have had another program's list.
+        while state.is_none() {
+            let applied = self.applied().await?;
+            // The log may have switched, and that count may be of another program's list.
             state = self.state().await?;
+            let (None, Some(script)) = (&state, migrations.get(applied)) else {
+                break;
+            };
+            let (number, script) = ((applied as u64 + 1).cast_signed(), (*script).to_owned());
+            self.send(Command::Migration { number, script }).await?;
         }
         let Some(state) = state else { return Ok(()) };
         let hashes: Vec<_> = migrations.iter().copied().map(hash_migration).collect();

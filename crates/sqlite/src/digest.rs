@@ -37,12 +37,16 @@ impl Changes {
         self.digest = xxh3_64_with_seed(bytes, self.digest);
     }
 
-    pub(crate) fn on_row(&mut self, table: &str, id: i64) {
+    pub(crate) fn on_row(&mut self, database: &str, table: &str, id: i64) {
         self.add(table.as_bytes());
         self.add(&id.to_le_bytes());
         if self.unread.len() < READ_ROWS_MAX {
+            // A temporary view may have the same name.
             self.unread.push((
-                format!("SELECT * FROM {} WHERE _rowid_ = ?", quoted(table)),
+                format!(
+                    "SELECT * FROM {database}.{} WHERE _rowid_ = ?",
+                    quoted(table)
+                ),
                 id,
             ));
         }

@@ -184,6 +184,10 @@ impl SqlError {
             _ if code.extended_code == ffi::SQLITE_CORRUPT_VTAB => Self::Invalid(format!(
                 "a virtual table does not fit its contents: rebuild it ({text})"
             )),
+            // A virtual table has got a name by which it would own a table with a trigger.
+            ffi::SQLITE_CORRUPT if text.ends_with("triggers on shadow tables") => {
+                Self::Invalid(text)
+            }
             ffi::SQLITE_CORRUPT if !text.contains("schema") => Self::Host(MALFORMED.into()),
             ffi::SQLITE_ERROR
             | ffi::SQLITE_AUTH

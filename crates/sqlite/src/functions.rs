@@ -71,7 +71,8 @@ fn remove_unknown(raw: &rusqlite::Connection) -> Result<()> {
     let mut unknown = Vec::new();
     raw.pragma_query(None, "function_list", |row| {
         let name = row.get_ref(0)?.as_str()?;
-        if !KNOWN.contains(name) {
+        // `remove_ranking` needs that one, and then removes it.
+        if !KNOWN.contains(name) && name != "fts5" {
             unknown.push((name.to_owned(), row.get::<_, i32>("narg")?));
         }
         Ok(())

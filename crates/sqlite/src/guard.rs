@@ -69,6 +69,8 @@ pub(crate) struct Notes {
     pub(crate) schema: Schema,
     pub(crate) phase: Phase,
     pub(crate) budget: Option<Budget>,
+    /// Address of the client's statement, once it has begun.
+    pub(crate) running: Option<usize>,
     /// First rule or limit that it has broken.
     pub(crate) refusal: Option<SqlError>,
     pub(crate) is_recursive: bool,
@@ -85,14 +87,21 @@ pub(crate) struct Notes {
 }
 
 impl Notes {
+    /// Notes that a statement begins. Any beside the client's is that of FTS5 or R-tree, which read
+    /// a shadow table when they connect. Within a view, the authorizer does not hear of that.
+    pub(crate) fn on_statement(&mut self, address: usize) {
+        self.is_spent |= match self.phase {
+            Phase::Own => false,
+            Phase::Compiling => true,
+            Phase::Running => *self.running.get_or_insert(address) != address,
+        };
+    }
+
     fn on_action(&mut self, action: AuthAction<'_>) {
         match action {
             AuthAction::Function { function_name } if self.schema.has_samples => {
                 self.has_dated_plan |= DATE_FUNCTIONS.contains(&function_name)
                     || function_name.starts_with("current_");
-            }
-            AuthAction::Read { table_name, .. } => {
-                self.is_spent |= self.schema.is_virtual(table_name);
             }
             AuthAction::Insert { table_name }
             | AuthAction::Update { table_name, .. }
@@ -100,7 +109,6 @@ impl Notes {
             | AuthAction::AlterTable { table_name, .. }
             | AuthAction::DropTable { table_name }
             | AuthAction::DropIndex { table_name, .. } => {
-                self.is_spent |= self.schema.is_virtual(table_name);
                 if let Some(tables) = &mut self.migrated_tables {
                     tables.insert(table_name.to_ascii_lowercase());
                 }
@@ -119,6 +127,10 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Guard {
+    pub(crate) fn as_ptr(&self) -> *const Mutex<Notes> {
+        Arc::as_ptr(&self.0)
+    }
+
     pub(crate) fn notes(&self) -> MutexGuard<'_, Notes> {
         lock(&self.0)
     }

@@ -29,6 +29,7 @@ mod tokens;
 mod transact;
 mod value;
 mod vfs;
+mod virtual_tables;
 mod watch;
 mod writer;
 

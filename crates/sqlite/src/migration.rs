@@ -10,9 +10,9 @@ use crate::digest::quoted;
 use crate::guard::lock;
 use crate::schema::module_of;
 use crate::state::hash_migration;
-use crate::tokens::{starts_like, statements, tokens};
+use crate::tokens::{Token, starts_like, statements, tokens};
 use crate::writer::{RESULT_BYTES_MAX, Writer};
-use crate::{SqlError, Statement, rules};
+use crate::{SqlError, Statement, rules, virtual_tables};
 
 /// Length of the SQL that an error quotes, in characters.
 const QUOTED_MAX: usize = 60;
@@ -43,7 +43,7 @@ impl Step {
         };
         if first.is("pragma") {
             let name = words.find(|word| !word.names(&["main", "."]));
-            return match name {
+            return match name.filter(|_| ends_pragma(words)) {
                 Some(name) if name.names(&["writable_schema"]) => Self::EndDump,
                 Some(name) if name.names(&["foreign_keys", "foreign_key_check", "optimize"]) => {
                     Self::Skip
@@ -62,6 +62,15 @@ impl Step {
         }
         DumpedTable::of(sql).map_or(Self::Run, Self::Declare)
     }
+}
+
+/// Returns `true` if at most a value follows the name of a pragma, and not the next statement.
+fn ends_pragma<'a>(rest: impl Iterator<Item = Token<'a>>) -> bool {
+    let rest: Vec<_> = rest
+        .map(|token| token.text)
+        .filter(|text| !matches!(*text, ";" | "+" | "-"))
+        .collect();
+    matches!(rest[..], [] | ["=", _] | ["(", _, ")"])
 }
 
 impl DumpedTable {
@@ -135,6 +144,7 @@ impl Writer {
                 })?;
             }
             this.declare(&mut dumped).map_err(in_migration)?;
+            virtual_tables::check_references(&this.connection).map_err(in_migration)?;
             this.check_migrated_keys(&former_tables).map_err(in_migration)?;
             lock(&this.changes).read_schema(&this.connection)?;
             this.set("user_version", number)
@@ -174,6 +184,16 @@ impl Writer {
     fn declare(&self, dumped: &mut Vec<DumpedTable>) -> Result<(), SqlError> {
         let raw = &self.connection.raw;
         for DumpedTable { name, sql } in dumped.drain(..) {
+            let taken = self
+                .connection
+                .texts("SELECT name FROM sqlite_schema WHERE type != 'trigger'")?;
+            if taken
+                .iter()
+                .any(|[other]| other.eq_ignore_ascii_case(&name))
+            {
+                return Err(SqlError::Invalid(format!("{name:?} already exists")));
+            }
+            virtual_tables::check_shadows(&self.connection, &name, &sql)?;
             let insert = || {
                 raw.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, false)?;
                 raw.pragma_update(None, "writable_schema", true)?;

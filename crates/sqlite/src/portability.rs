@@ -5,11 +5,19 @@ use crate::digest::quoted;
 use crate::guard::Phase;
 use crate::schema::{DATE_FUNCTIONS, Schema};
 use crate::tokens::{arguments_of, tokens};
-use crate::{SqlError, rules};
+use crate::{SqlError, rules, virtual_tables};
 
 /// Returns a line for each table, view or trigger that could not be used on this connection.
 pub(crate) fn findings(connection: &Connection) -> Result<Vec<String>, SqlError> {
     let schema = Schema::read(connection)?;
+    // These come first, because to compile any statement may open a virtual table.
+    for table in &schema.virtual_tables {
+        if rules::check_module(&table.module).is_ok() {
+            virtual_tables::check_shadows(connection, &table.name, &table.sql)
+                .map_err(|error| error.within(&format!("table {:?}", table.name)))?;
+        }
+    }
+    virtual_tables::check_references(connection)?;
     let mut findings = Vec::new();
     let objects = "SELECT type, name, sql FROM sqlite_schema WHERE name NOT GLOB 'sqlite_*'";
     for [kind, name, sql] in connection.texts(objects)? {

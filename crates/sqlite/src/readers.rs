@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use rusqlite::config::DbConfig;
 
-use crate::connection::{Connection, Room, with_stack_for};
+use crate::connection::{Connection, Room, stack_of, with_stack_for};
 use crate::guard::{Budget, QUERY_TIME_MAX, lock};
 use crate::rules::Rules;
 use crate::vfs::Vfs;
@@ -63,7 +63,7 @@ pub(crate) struct View {
 
 impl View {
     pub(crate) fn answer(self, query: &Statement, nested_bytes: usize) -> Result<Output, SqlError> {
-        with_stack_for(nested_bytes + query.sql.len(), || self.run(query))
+        with_stack_for(nested_bytes + stack_of(&query.sql), || self.run(query))
     }
 
     fn run(self, query: &Statement) -> Result<Output, SqlError> {

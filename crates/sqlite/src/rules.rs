@@ -51,12 +51,11 @@ pub(crate) const KNOWN_FUNCTIONS: &str = "\
     substr substring subtype sum time timediff total total_changes trim typeof unhex unicode \
     unistr unistr_quote unixepoch unlikely upper zeroblob";
 /// Likewise for virtual tables. A client can create those of the first four modules.
-pub(crate) const KNOWN_MODULES: [&CStr; 9] = [
+pub(crate) const KNOWN_MODULES: [&CStr; 8] = [
     c"fts5",
     c"fts5vocab",
     c"rtree",
     c"rtree_i32",
-    c"dbstat",
     c"json_each",
     c"json_tree",
     c"jsonb_each",
@@ -99,6 +98,9 @@ const FUNCTIONS: [(&str, &str); 8] = [
 pub(crate) const LARGEST_ROW_ID: &str =
     "behind the row id 9223372036854775807, each copy would draw random ones: use a lower id";
 pub(crate) const TIME_ZONE: &str = "'localtime' and 'utc' depend on the time zone of each host: name an offset, such as '+2 hours'";
+pub(crate) const RANK: &str =
+    "`rank` and `bm25` depend on the C library of each host: use them in a query";
+const DBSTAT: &str = "`dbstat` describes the files of one host";
 const VIRTUAL_TABLES: &str =
     "a virtual table keeps a state outside the database, which differs between copies";
 
@@ -124,6 +126,8 @@ pub(crate) fn refused_call(name: &str, why: &str) -> SqlError {
 pub(crate) fn explain(error: SqlError) -> SqlError {
     match error {
         SqlError::Invalid(why) if why == time_zone::UNAVAILABLE => refused(TIME_ZONE),
+        SqlError::Invalid(why) if why == RANK => refused(RANK),
+        SqlError::Invalid(why) if why == "no such table: dbstat" => refused(DBSTAT),
         SqlError::Limit(why) if why == USED_UP => SqlError::Limit(format!(
             "the transaction adds too much data: split it. Or {USED_UP}"
         )),
@@ -145,8 +149,6 @@ pub(crate) fn check_module(name: &str) -> Result<(), SqlError> {
 
 /// Checks an action that SQLite has found while it compiled a statement.
 pub(crate) fn check_action(context: &AuthContext<'_>, notes: &Notes) -> Result<(), SqlError> {
-    const RANK: &str =
-        "`rank` and `bm25` depend on the C library of each host: use them in a query";
     let is_query = matches!(notes.budget, Some(Budget::Query { .. }));
     let is_migration = notes.migrated_tables.is_some();
     match context.action {
@@ -198,7 +200,7 @@ fn check_by_first_rules(context: &AuthContext<'_>, is_query: bool) -> Result<(),
         AuthAction::Read { table_name, .. }
             if !is_query && table_name.eq_ignore_ascii_case("dbstat") =>
         {
-            "`dbstat` describes the files of one host"
+            DBSTAT
         }
         AuthAction::CreateVtable { .. } => VIRTUAL_TABLES,
         AuthAction::Function {

@@ -1,8 +1,8 @@
 //! What the writer has to know of the schema, from the second rules on.
 
 use crate::SqlError;
-use crate::connection::Connection;
-use crate::tokens::{arguments_of, calls_without_arguments, tokens};
+use crate::connection::{Connection, stack_of};
+use crate::tokens::{arguments_of, calls_without_arguments, starts_like, tokens};
 
 /// Functions that take `'now'` and `'localtime'`.
 pub(crate) const DATE_FUNCTIONS: [&str; 7] = [
@@ -27,6 +27,7 @@ pub(crate) struct Schema {
 pub(crate) struct VirtualTable {
     pub(crate) name: String,
     pub(crate) module: String,
+    pub(crate) sql: String,
 }
 
 impl Schema {
@@ -38,6 +39,7 @@ impl Schema {
             this.virtual_tables.push(VirtualTable {
                 name,
                 module: module_of(&sql),
+                sql,
             });
         }
         let others = "SELECT name, sql FROM sqlite_schema WHERE name = 'sqlite_stat4' OR sql LIKE '%changes%'";
@@ -48,11 +50,18 @@ impl Schema {
         Ok(this)
     }
 
-    /// Returns `true` if a table is virtual, or may hold the data of a virtual table.
-    pub(crate) fn is_virtual(&self, table: &str) -> bool {
-        let owner = table.rsplit_once('_').map_or(table, |(owner, _)| owner);
-        let mut names = self.virtual_tables.iter().map(|known| &known.name);
-        names.any(|name| name.eq_ignore_ascii_case(table) || name.eq_ignore_ascii_case(owner))
+    /// Returns `true` if SQLite takes a table of this name for the data of a virtual table.
+    pub(crate) fn is_shadow(&self, table: &str) -> bool {
+        let table = table.to_ascii_lowercase();
+        let (owner, ending) = table.rsplit_once('_').unwrap_or_default();
+        self.virtual_tables.iter().any(|known| {
+            known.name.eq_ignore_ascii_case(owner)
+                && matches!(
+                    (known.module.as_str(), ending),
+                    ("fts5", "config" | "content" | "data" | "docsize" | "idx")
+                        | ("rtree" | "rtree_i32", "node" | "parent" | "rowid")
+                )
+        })
     }
 
     pub(crate) fn is_full_text(&self, table: &str) -> bool {
@@ -60,6 +69,22 @@ impl Schema {
             .iter()
             .any(|known| known.module == "fts5" && known.name.eq_ignore_ascii_case(table))
     }
+}
+
+/// Returns the stack for the SQL in the schema that a statement can draw in.
+pub(crate) fn stack_bytes(connection: &Connection) -> Result<usize, SqlError> {
+    /// The action of a foreign key is compiled as a short trigger.
+    const OF_TABLE: usize = 4096;
+    const OF_GENERATED_COLUMN: usize = 2048;
+    let objects = connection.texts("SELECT type, sql FROM sqlite_schema WHERE type != 'index'")?;
+    let stacks = objects.iter().map(|[kind, sql]| {
+        if kind != "table" || starts_like(sql, "CREATE VIRTUAL") {
+            return stack_of(sql);
+        }
+        let generated = arguments_of(sql, &["as"]).map(|sql| OF_GENERATED_COLUMN + stack_of(sql));
+        OF_TABLE + generated.sum::<usize>()
+    });
+    Ok(stacks.sum())
 }
 
 /// Returns the module in a `CREATE VIRTUAL TABLE`, in lower case.

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::ser::{Error, SerializeStruct};
 use serde::{Deserialize, Serialize, Serializer};
 
+use crate::connection::stack_of;
 use crate::rules::Rules;
 use crate::tokens::tokens;
 use crate::{Output, SqlError, Value, parameters};
@@ -228,16 +229,17 @@ impl Command {
             .into()
     }
 
-    /// Returns the length of all its SQL, in bytes.
-    pub(crate) fn sql_bytes(&self) -> usize {
+    /// Returns the stack that all its SQL may need, in bytes.
+    pub(crate) fn stack_bytes(&self) -> usize {
         match self {
             Self::Transaction(statements) | Self::Since(_, Work::Transaction(statements, _)) => {
-                statements.iter().map(|statement| statement.sql.len()).sum()
+                statements
+                    .iter()
+                    .map(|statement| stack_of(&statement.sql))
+                    .sum()
             }
-            Self::Migration { script, .. } => script.len(),
-            Self::Since(_, Work::Migration { script, .. }) => {
-                script.as_ref().map_or(0, String::len)
-            }
+            Self::Migration { script, .. } => stack_of(script),
+            Self::Since(_, Work::Migration { script, .. }) => script.as_deref().map_or(0, stack_of),
             Self::Since(_, Work::Vacuum) => 0,
         }
     }

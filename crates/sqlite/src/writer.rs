@@ -26,7 +26,7 @@ use crate::schema::{self, Schema};
 use crate::state::State;
 use crate::statement::{Command, Requirements, Work};
 use crate::vfs::Vfs;
-use crate::{Output, SqlError, Statement, Value, rules, time_zone};
+use crate::{Output, SqlError, Statement, Value, rules, time_zone, virtual_tables};
 
 // These five decide the results of stored commands, so they must never change.
 
@@ -59,7 +59,7 @@ pub(crate) struct Writer {
     pub(crate) changes: Arc<Mutex<Changes>>,
     sources: Arc<Mutex<Sources>>,
     page_bytes: u64,
-    /// Length of the SQL in the schema that a statement can draw in.
+    /// Stack for the SQL in the schema that a statement can draw in.
     pub(crate) nested_bytes: usize,
     /// Size of the database.
     pub(crate) bytes: u64,
@@ -92,7 +92,7 @@ impl Writer {
             commands: 0,
         };
         this.bytes = this.measure()?;
-        this.nested_bytes = this.measure_schema()?;
+        this.nested_bytes = schema::stack_bytes(&this.connection)?;
         if this.state.keeps_replaced_dates {
             // A copy may have stored this state before it could look at the schema.
             this.reconnect()?;
@@ -110,7 +110,7 @@ impl Writer {
                 return self.reconnect();
             }
             self.pages_max = None;
-            self.nested_bytes = self.measure_schema()?;
+            self.nested_bytes = schema::stack_bytes(&self.connection)?;
             Ok(())
         };
         // The command may be committed, so no error may say that it has changed nothing.
@@ -129,12 +129,6 @@ impl Writer {
         Ok(self.connection.own("PRAGMA page_count")?.unsigned_abs() * self.page_bytes)
     }
 
-    fn measure_schema(&self) -> Result<usize, SqlError> {
-        // The action of a foreign key is compiled as a short trigger.
-        let sum = "SELECT ifnull(sum(iif(type = 'table', 32, length(sql))), 0) FROM sqlite_schema WHERE type != 'index'";
-        Ok(self.connection.own(sum)?.unsigned_abs() as usize)
-    }
-
     /// Applies a command. After [`SqlError::Host`], the database must not be used any more.
     pub(crate) fn apply(
         &mut self,
@@ -144,13 +138,13 @@ impl Writer {
         *lock(&self.sources) = Sources::of(at);
         clear_system_error();
         self.limit_wal()?;
-        with_stack_for(self.nested_bytes + command.sql_bytes(), || {
+        with_stack_for(self.nested_bytes + command.stack_bytes(), || {
             let outcome = self.dispatch(command);
             if self.state.rules == Rules::First || matches!(outcome, Err(SqlError::Host(_))) {
                 return outcome;
             }
             let notes = self.connection.guard.notes();
-            // A statement that fails to compile may have opened a virtual table without a report.
+            // After a failure, `has_sound_pages` may have opened the virtual tables.
             let is_doubtful = outcome.is_err() && !notes.schema.virtual_tables.is_empty();
             let is_spent = notes.is_spent || is_doubtful;
             drop(notes);
@@ -203,7 +197,12 @@ impl Writer {
                 };
                 Ok(())
             });
-        is_sound && checked.is_ok()
+        match self.state.rules {
+            Rules::First => is_sound && checked.is_ok(),
+            // The check also fails if a generated column does. Its findings still count, because
+            // damage from the time of 0.1.3 has good checksums.
+            Rules::Second => is_sound && !self.vfs.is_damaged(),
+        }
     }
 
     fn transact(
@@ -312,7 +311,7 @@ impl Writer {
             // The order of triggers and indexes, and the statistics, are then those of a new connection.
             connection.raw.flush_prepared_statement_cache();
             self.set("writable_schema", "RESET")?;
-            self.nested_bytes = self.measure_schema()?;
+            self.nested_bytes = schema::stack_bytes(&self.connection)?;
         }
         let (result, bytes) = outcome?;
         self.bytes = bytes;
@@ -357,6 +356,9 @@ impl Writer {
         });
         let outputs = outputs.collect::<Result<_, SqlError>>()?;
         if !statements.iter().all(Statement::is_about_rows) {
+            if self.state.rules > Rules::First {
+                virtual_tables::check_references(&self.connection)?;
+            }
             lock(&self.changes).read_schema(&self.connection)?;
         }
         Ok(outputs)
@@ -526,6 +528,10 @@ fn connect(
     if state.rules > Rules::First {
         time_zone::hide()?;
         let schema = Schema::read(&connection)?;
+        virtual_tables::remove_ranking(&connection)?;
+        if !schema.virtual_tables.is_empty() {
+            virtual_tables::trace_statements(&connection);
+        }
         let mut notes = connection.guard.notes();
         notes.rules = state.rules;
         notes.schema = schema;
@@ -546,10 +552,10 @@ fn configure(connection: &Connection, changes: Arc<Mutex<Changes>>) -> rusqlite:
     raw.pragma_update(None, "journal_size_limit", 8 << 20)?;
     raw.pragma_update(None, "foreign_keys", true)?;
     let guard = connection.guard.clone();
-    raw.update_hook(Some(move |_, _: &str, table: &str, id| {
+    raw.update_hook(Some(move |_, database: &str, table: &str, id| {
         if id > rules::row_id_max(table) {
             guard.refuse(rules::refused(rules::LARGEST_ROW_ID));
         }
-        lock(&changes).on_row(table, id);
+        lock(&changes).on_row(database, table, id);
     }))
 }

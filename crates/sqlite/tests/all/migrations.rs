@@ -52,6 +52,12 @@ fn a_migration_cannot_break_a_foreign_key_or_the_schema() {
         "ALTER TABLE t ADD parent DEFAULT 5 REFERENCES t",
         "PRAGMA legacy_alter_table = ON; ALTER TABLE t RENAME TO u",
         "BEGIN\nCREATE TABLE u (a)",
+        "PRAGMA foreign_keys=OFF CREATE TABLE u (a);",
+        "PRAGMA writable_schema(0) CREATE TABLE u (a);",
+        &declare("IF NOT EXISTS t USING fts5vocab(f, row)").replace("'f'", "'t'"),
+        &declare("sqlite_stat1 USING fts5vocab(f, row)").replace("'f'", "'sqlite_stat1'"),
+        "CREATE VIRTUAL TABLE g USING fts5(a, content=''); CREATE TABLE f_content (a);
+         CREATE TRIGGER x INSERT ON f_content BEGIN SELECT 1; END; ALTER TABLE g RENAME TO f",
         "BEGIN; ROLLBACK",
         "PRAGMA user_version = 9",
         "PRAGMA writable_schema = ON; DELETE FROM sqlite_schema",
@@ -81,6 +87,70 @@ fn the_output_of_dump_is_a_migration() {
         8
     );
     assert_eq!(copies.rows::<String>("PRAGMA integrity_check"), ["ok"]);
+}
+
+#[test]
+fn a_temporary_view_does_not_get_into_the_digest() {
+    Copies::switched(
+        "CREATE TABLE t (a); CREATE TEMP VIEW t AS SELECT 1 _rowid_, file FROM pragma_database_list;
+         INSERT INTO main.t VALUES (1)",
+    );
+}
+
+#[test]
+fn dumps_and_imports_need_plain_shadow_tables() {
+    let mut copies = Copies::switched("");
+    for change in [
+        "DROP TABLE f_idx",
+        "ALTER TABLE f_idx ADD more",
+        "DROP TABLE f_config; CREATE VIEW f_config AS SELECT 'version' k, 4 v",
+        "CREATE TRIGGER g AFTER INSERT ON F_IDX BEGIN SELECT 1; END",
+        "CREATE TEMP TRIGGER g AFTER INSERT ON f_idx BEGIN SELECT 1; END",
+    ] {
+        let script = include_str!("dump.sql")
+            .replace("ANALYZE sqlite_schema", &format!("{change}; ANALYZE t"));
+        let error = copies.migrate(2, &script).expect_err(change).to_string();
+        assert!(error.contains("needs the table"), "{error}");
+        if !change.contains("TEMP") {
+            let dir = tempfile::tempdir().unwrap();
+            let [file, backup] = ["file", "backup"].map(|name| dir.path().join(name));
+            let plain = rusqlite::Connection::open(&file).unwrap();
+            plain
+                .execute_batch(&format!("CREATE VIRTUAL TABLE f USING fts5(a); {change}"))
+                .unwrap();
+            let error = import(&file, "sqlite", &backup).unwrap_err().to_string();
+            // SQLite itself refuses a trigger that comes behind the virtual table.
+            assert!(
+                error.contains("needs the table") || error.contains("shadow table"),
+                "{error}"
+            );
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_lists_do_not_mix_on_a_new_log() {
+    let (cluster, _) = start(1).await;
+    for name in ["one", "two", "three", "four"] {
+        let database = Database::new(
+            cluster
+                .host(1)
+                .create(name, LogSpec::default())
+                .await
+                .unwrap(),
+        );
+        let (short, long) = tokio::join!(
+            database.migrate(&["CREATE TABLE a1 (a)"]),
+            database.migrate(&["CREATE TABLE b1 (a)", "CREATE TABLE b2 (a)"]),
+        );
+        let tables: Vec<String> = database
+            .query("SELECT name FROM sqlite_schema", params![])
+            .await
+            .unwrap();
+        assert_ne!(short.is_ok(), long.is_ok());
+        assert_eq!(tables.join(" "), if short.is_ok() { "a1" } else { "b1 b2" });
+    }
+    cluster.shutdown().await;
 }
 
 fn is_refused(outcome: Result<(), Error>, reason: &str) -> bool {

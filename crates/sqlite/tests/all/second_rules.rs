@@ -39,11 +39,24 @@ fn sql_that_could_differ_still_fails() {
         ("INSERT INTO t VALUES ('now', 0)", "non-deterministic"),
         ("INSERT INTO t (a) VALUES (1)", "unknown function"),
         ("SELECT fts5_locale('a', 'b')", "no such function"),
+        ("SELECT fts5(1)", "no such function"),
         ("SELECT total_changes()", "one host"),
         ("SELECT * FROM dbstat", "one host"),
         ("SELECT * FROM fts3tokenize", "no such table"),
         ("SELECT a FROM f('x') ORDER BY RANK", "C library"),
         ("SELECT BM25(f) FROM f('x')", "C library"),
+        (
+            "SELECT rank FROM f('x') FULL JOIN (SELECT 1 rank) USING (rank)",
+            "C library",
+        ),
+        (
+            "SELECT name FROM dbstat FULL JOIN (SELECT 1 name) USING (name)",
+            "one host",
+        ),
+        (
+            "CREATE TABLE u (a REFERENCES F_data ON DELETE CASCADE)",
+            "belongs to FTS5",
+        ),
         ("PRAGMA main.data_version", "pragma"),
         ("SELECT * FROM main.pragma_data_version", "pragma"),
         ("SELECT * FROM pragma_data_version('main')", "arguments"),
@@ -70,6 +83,44 @@ fn sql_that_could_differ_still_fails() {
         .query("SELECT date('now', 'localtime') FROM f('x') ORDER BY rank")
         .unwrap();
     copies.execute("SELECT * FROM json_each('[1]')").unwrap();
+}
+
+#[test]
+fn chained_generated_columns_do_not_overflow_the_stack() {
+    let signs = "~".repeat(100);
+    let columns: Vec<_> = (0..100)
+        .map(|n| format!("c{} AS ({signs}c{n})", n + 1))
+        .collect();
+    let mut copies = Copies::switched(&format!("CREATE TABLE t (c0, {})", columns.join(",")));
+    copies.execute("SELECT c100 FROM t").unwrap();
+    copies.query("SELECT c100 FROM t").unwrap();
+}
+
+#[test]
+fn a_virtual_table_within_a_view_ends_the_connection() {
+    let mut copies = Copies::switched(
+        "CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES ('a'); CREATE TABLE u (a, b);
+         CREATE VIEW v AS SELECT b FROM u LEFT JOIN f USING (a)",
+    );
+    for sql in ["SELECT b FROM v", "SELECT * FROM pragma_quick_check"] {
+        copies.execute(sql).unwrap();
+        // This counts the cursors that the connection has had.
+        copies.execute("SELECT f FROM f('a')").unwrap();
+    }
+}
+
+#[test]
+fn a_generated_column_that_fails_is_no_damage() {
+    let mut copies = Copies::switched(
+        "CREATE TABLE t (id INTEGER PRIMARY KEY, a UNIQUE, parent REFERENCES t ON DELETE SET NULL);
+         CREATE INDEX i ON t (parent); INSERT INTO t VALUES (1, 1, NULL), (2, 2, 1);
+         CREATE TABLE e (d); INSERT INTO e VALUES ('now'); ALTER TABLE e ADD day TEXT AS (date(d))",
+    );
+    copies
+        .execute("UPDATE OR REPLACE t SET a = 1 WHERE id = 2")
+        .unwrap();
+    let error = copies.execute("DELETE FROM t WHERE id > 0").unwrap_err();
+    assert!(error.to_string().contains("REINDEX"), "{error}");
 }
 
 #[test]
