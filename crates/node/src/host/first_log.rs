@@ -170,7 +170,7 @@ impl Peers for OwnTransport {
                 Some(port) => port.bind(PortUser::Node, bound, inbox, verifier).await?,
                 None => Transport::bind_with_verifier(bound, inbox, verifier).await?,
             };
-            let repeater = match Repeater::start(transport.clone(), parts.clocks) {
+            let repeater = match Repeater::start(transport.clone(), parts.clocks, Box::new(|| ())) {
                 Ok(repeater) => repeater,
                 Err(error) => {
                     transport.shutdown(Duration::ZERO).await;

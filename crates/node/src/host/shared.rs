@@ -83,7 +83,14 @@ impl SharedParts {
         let transport = port
             .bind(PortUser::Logs, bound, Arc::clone(&router) as _, verifier)
             .await?;
-        let repeater = Repeater::start(transport.clone(), clocks).map_err(StartError::Thread)?;
+        let queued = Arc::downgrade(&journal);
+        let flush = move || {
+            if let Some(journal) = queued.upgrade() {
+                journal.flush_now();
+            }
+        };
+        let repeater = Repeater::start(transport.clone(), clocks, Box::new(flush))
+            .map_err(StartError::Thread)?;
         let links = Arc::new(Links::new(
             transport.clone(),
             config.id,

@@ -160,8 +160,12 @@ impl SharedWriter {
     pub(crate) async fn flush(&self) {
         loop {
             self.gather.ready().await;
-            self.thread.flush();
+            self.flush_now();
         }
+    }
+
+    pub(crate) fn flush_now(&self) {
+        self.thread.flush();
     }
 
     /// Waits until the records of a log are durable.

@@ -4,7 +4,8 @@
 //! So a thread repeats the last heartbeats meanwhile. Every protocol accepts messages that arrive twice, so they need not know.
 //!
 //! A task could not do this. While one worker of tokio is busy, the others may sleep without watching timers and sockets, and no
-//! other worker takes the task that the busy one woke last.
+//! other worker takes the task that the busy one woke last. That is often the one which sends and
+//! syncs for all logs of a host, so the thread stands in for it, too.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -83,10 +84,16 @@ pub(crate) fn has_other_threads() -> bool {
 
 impl Repeater {
     /// Starts the thread. A current-thread runtime gets none, because its clock and its sockets may be simulated.
-    pub(crate) fn start(transport: Transport, clocks: Clocks) -> io::Result<Arc<Self>> {
+    ///
+    /// During a slow command, it calls `flush_journal` again and again.
+    pub(crate) fn start(
+        transport: Transport,
+        clocks: Clocks,
+        flush_journal: Box<dyn Fn() + Send>,
+    ) -> io::Result<Arc<Self>> {
         let logs = Arc::<Logs>::default();
         let (theirs, runtime) = (Arc::clone(&logs), Handle::current());
-        let run = move || repeat(&theirs, &transport, clocks, &runtime);
+        let run = move || repeat(&theirs, &transport, clocks, &runtime, &flush_journal);
         let builder = thread::Builder::new().name("quorate-heartbeats".to_owned());
         let thread = has_other_threads().then(|| builder.spawn(run));
         let thread = thread.transpose()?;
@@ -170,34 +177,44 @@ impl Shared {
         lock(&self.sent)
     }
 
-    /// Returns the heartbeats to repeat. Forgets old ones.
-    fn due(&self, now: Instant) -> Vec<(NodeId, ConnectionId, Frame)> {
+    /// Returns the heartbeats to repeat. Forgets old ones. `None` unless a slow command runs.
+    fn due(&self, now: Instant) -> Option<Vec<(NodeId, ConnectionId, Frame)>> {
         let since = Instant::from_nanos(self.applying.load(Ordering::Relaxed));
         let lasts = now.since(since);
-        if since == Instant::ZERO || lasts < EVERY || lasts > LONGEST {
-            return Vec::new();
+        if since == Instant::ZERO || lasts < EVERY {
+            return None;
+        } else if lasts > LONGEST {
+            return Some(Vec::new());
         }
         let mut sent = self.sent();
         sent.retain(|heartbeat| since.since(heartbeat.at) < OLD);
         let frame = |one: &Heartbeat| (one.to, one.connection, one.frame.clone());
-        sent.iter().map(frame).collect()
+        Some(sent.iter().map(frame).collect())
     }
 }
 
-fn repeat(logs: &Logs, transport: &Transport, clocks: Clocks, runtime: &Handle) {
+fn repeat(
+    logs: &Logs,
+    transport: &Transport,
+    clocks: Clocks,
+    runtime: &Handle,
+    flush_journal: &dyn Fn(),
+) {
     while !logs.stopping.load(Ordering::Acquire) {
         let (now, all) = (clocks.now(), lock(&logs.all));
         let due: Vec<_> = all
             .iter()
             .filter_map(Weak::upgrade)
-            .flat_map(|log| log.due(now))
+            .filter_map(|log| log.due(now))
             .collect();
         drop(all);
         if !due.is_empty() {
             // This wakes a worker, which then watches the sockets, so that the answers are there when the event loop goes on.
             runtime.spawn(async {});
+            flush_journal();
+            transport.flush_all();
         }
-        for (to, connection, frame) in due {
+        for (to, connection, frame) in due.into_iter().flatten() {
             let lane = frame.lane;
             // A member that has disconnected cannot be told anything.
             let _ = transport.send_over(connection, to, frame);

@@ -74,6 +74,11 @@ async fn a_copy_that_hangs_is_named_until_it_goes_on() {
     assert_eq!(health.logs[0].copies[2].standing, CopyStanding::Stalled);
     assert!(refusal(hosts[1].ok_to_stop().await).contains("host 3 has applied no command"));
 
+    // The worker that hangs may hold the task that syncs and sends for all logs of its host.
+    let other = hosts[1].create::<Sum>("b", spec("primary-backup/push/all"));
+    let served = tokio::time::timeout(PATIENCE / 2, async { add(&other.await.unwrap(), 5).await });
+    assert_eq!(Box::pin(served).await, Ok(5));
+
     *IS_RELEASED.0.lock().unwrap() = true;
     IS_RELEASED.1.notify_all();
     hosts.until(1, Health::is_ok).await;
