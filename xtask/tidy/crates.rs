@@ -35,9 +35,9 @@ const TOOLS: Names = &[
 /// Returns the crates that `name` may use, and those that only its tests and optional features may use. `None` permits all.
 fn allowed(name: &str) -> Option<(Names, Names)> {
     Some(match name {
-        "quorate-cluster" | "quorate-transport" | "quorate-journal" | "quorate-test-kit" => {
-            (CORE, &[])
-        }
+        // It judges the records in which the engines describe their copies.
+        "quorate-cluster" => (&["quorate-core", "quorate-host"], &[]),
+        "quorate-transport" | "quorate-journal" | "quorate-test-kit" => (CORE, &[]),
         protocol if PROTOCOLS.contains(&protocol) => (CORE, &["quorate-test-kit"]),
         // It knows the contract only, and is tested over real logs.
         "quorate-replication" => (CORE, PROTOCOLS_AND_KIT),

@@ -93,6 +93,8 @@ pub struct FirstLog {
     pub state: LogState,
     /// `true` once this host is asked to stop.
     pub is_stopping: bool,
+    /// Descriptions of the handshakes that keep failing.
+    pub refusals: Vec<String>,
     /// Members that are connected to this one, with their reports. Older programs tell none.
     pub linked: BTreeMap<NodeId, Option<MemberReport>>,
 }
@@ -259,6 +261,12 @@ impl FirstLog {
                 } else {
                     Phase::Running
                 },
+                refusals: self
+                    .refusals
+                    .iter()
+                    .filter(|_| host == self.own)
+                    .cloned()
+                    .collect_tree(),
                 ..Details::default()
             }),
             ..Report::default()
@@ -366,6 +374,7 @@ mod tests {
             policy: Policy::default(),
             state,
             is_stopping: false,
+            refusals: Vec::new(),
             linked: [(ALL[1], Some(second)), (ALL[2], third)].into(),
         }
     }

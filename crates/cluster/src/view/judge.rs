@@ -134,11 +134,9 @@ impl View<'_> {
         if let Some(cause) = self.waits_for {
             add(self.settings.id, cause.clone());
         }
+        let problems = self.refusals().chain(self.outdated_programs());
+        all.extend(problems.map(|cause| self.finding(Subject::Cluster, cause, Level::Degraded)));
         if self.has_keepers {
-            let problems = self.refusals().chain(self.outdated_programs());
-            all.extend(
-                problems.map(|cause| self.finding(Subject::Cluster, cause, Level::Degraded)),
-            );
             let notes = self
                 .catalog
                 .note_on_single_copies()

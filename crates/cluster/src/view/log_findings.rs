@@ -231,7 +231,7 @@ impl Case<'_> {
                     {
                         continue;
                     }
-                    _ if trouble.lacks_room() => continue,
+                    _ if trouble.lacks_room() || *trouble == Trouble::Returning => continue,
                     _ => None,
                 };
                 self.add(goal, trouble.clone().cause(host, &log.hosts), None);

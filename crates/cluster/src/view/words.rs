@@ -52,16 +52,17 @@ table! {
     impl Trouble(hosts: &Hosts, is_shared: bool);
     ---
     Self::Halted { why, .. } if is_shared => "halted", "it has failed on {hosts}: {why}",
-        step: "correct the state machine so that it applies this command, and restart {hosts} with \
-               it, one at a time. Keep the directories: no data is lost";
+        step: "if that reason is a full disk, add space, and if it is a damaged file, wait for the \
+               repair. Otherwise correct the state machine so that it applies this command, and \
+               restart {hosts} with it, never two at once. Keep the directories: no data is lost";
     Self::Halted { why, .. } => "halted", "the copy on {hosts} has failed: {why}",
-        step: "restart {hosts} with a program that applies this command, such as that of a host \
-               whose copy works";
+        step: "if that reason is a full disk, add space, and if it is a damaged file, wait for the \
+               repair. Otherwise restart {hosts} with a program that applies this command";
     Self::Hangs if is_shared => "hangs",
         "it has applied no command for over {STALL:?} on {hosts}: its state machine hangs, or is \
          very slow",
         step: "wait if the command is only slow. Otherwise correct the state machine, and kill and \
-               restart {hosts} with it, one at a time";
+               restart {hosts} with it, never two at once";
     Self::Hangs => "hangs",
         "the copy on {hosts} has applied no command for over {STALL:?}: its state machine hangs, \
          or is very slow",
@@ -130,8 +131,7 @@ table! {
         step: "read the log output of {hosts}, and remove the cause. Give {hosts} an empty \
                directory only if each of its logs serves from other hosts";
     Self::Held(why) => "held", "the copy on {hosts} is closed: {why}",
-        step: "start the hosts that are silent. If {hosts} has lost the only copy, restore the log \
-               from a backup";
+        step: "take the other steps first. Only if {hosts} has lost the sole copy, restore a backup";
     Self::Stalled(why) => "stalled", "the copy on {hosts} is stalled: {why}",
         step: "read the log output of {hosts}";
     Self::GetsNoData => "gets_no_data", "the copy on {hosts} is behind, and gets no data",
@@ -164,10 +164,13 @@ table! {
         server: "start {missing}, or lose its keys with {order} GIVE-UP";
     Self::NoQuorum { needed, present, missing, are_silent: true } => "no_quorum",
         "it needs {needed} live copies, and has {present}",
-        step: "start {missing}, or check the links";
+        step: "start {missing}, or check the links",
+        server: "start {missing}, or check the links. A host that has lost its data is silent, too: \
+                 then keep all other directories, and take the steps on its page";
     Self::NoQuorum { needed, present, missing, .. } => "no_quorum",
         "it needs {needed} live copies, and has {present}",
-        step: "take the steps for {missing}";
+        step: "take the steps for {missing}, and first any for a lost quorum of the catalog",
+        server: "take the steps for {missing}";
     Self::QuorumLost { needed, present, empty, kept } => "quorum_lost",
         "it needs {needed} live copies, and has {present}. Too many copies have lost data to catch \
          up, on {empty}",
@@ -185,8 +188,10 @@ table! {
                each log with `Cluster::backup_stopped`, start hosts on new directories, and call \
                `restore` for each",
         server: "keep the directory of {kept}, which has the remaining data. Unless {empty} can \
-                 get the former disks back, rescue the log into a new cluster: stop all hosts, use \
-                 quorate-kv recover on {kept}, then quorate-kv restore on new directories";
+                 get the former disks back, rescue the log into a new cluster: stop all hosts, and \
+                 save each data set with quorate-kv recover --database on {kept}. Use quorate-kv \
+                 restore on new directories for database 0, then create each other data set, and \
+                 fill it with quorate-kv load";
     Self::AllCopiesLost { needed, empty } => "quorum_lost",
         "it needs {needed} live copies, and has 0. Too many copies have lost data to catch up, on \
          {empty}",

@@ -275,7 +275,7 @@ fn the_status_names_the_next_step_for_a_shard_until_it_is_repaired() {
     for file in shard_files(&hosts.data(3), 1) {
         fs::write(file, [7; 100]).unwrap();
     }
-    hosts.shows(1, "does not serve start hosts 3");
+    hosts.shows(1, "does not serve start host 3");
     hosts
         .host(2)
         .until("QUORATE SHARD 1 SPLIT\n", "*1\r\n:1\r\n");

@@ -61,7 +61,7 @@ pub enum ClientError {
     },
     /// The state machine of the log cannot apply an earlier command, for this reason. The request
     /// had no effect.
-    #[error("the log has halted: {0}. Restart its hosts with a program that applies this command")]
+    #[error("the log has halted: {0}. The health has the next step")]
     Halted(String),
 }
 

@@ -69,7 +69,7 @@ const RARE: &[&str] = &[
     "a cluster needed an operator",
     "a copy has failed",
     "a copy that applied nothing was named",
-    "all copies of a log hung",
+    "the copies of a log hung",
     "a copy was deleted",
     "a copy was set aside",
     "a copy took no entries for lack of room",

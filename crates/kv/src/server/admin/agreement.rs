@@ -30,44 +30,51 @@ const AT: Position = Position(9);
 /// Name of a cause, its word in the status, and its fact in the record of the leader.
 type Case = (&'static str, &'static str, fn(&mut CopyStatus));
 
-const CASES: [Case; 16] = [
+const CASES: [Case; 18] = [
     ("halted", "halted", |copy| {
-        copy.halted = Some(Halted::at(AT.next(), "é".repeat(400)))
+        copy.halted = Some(Halted::at(AT.next(), "é".repeat(400)));
     }),
     ("hangs", "stalled", |copy| {
-        copy.applying_for = Duration::from_secs(9)
+        copy.applying_for = Duration::from_secs(9);
     }),
     ("state_differs", "state differs", |copy| {
-        copy.differs_since = Some(AT)
+        copy.differs_since = Some(AT);
     }),
     ("state_disputed", "state disputed", |copy| {
-        copy.undecided_since = Some(AT)
+        copy.undecided_since = Some(AT);
     }),
     ("state_disputed", "state disputed", |copy| {
-        copy.disputed_since = Some(AT)
+        copy.disputed_since = Some(AT);
     }),
     ("undecodable", "stalled", |copy| {
-        copy.unsaved = Some(Unsaved::Undecodable)
+        copy.unsaved = Some(Unsaved::Undecodable);
     }),
     ("snapshot_failed", "stalled", |copy| {
-        copy.unsaved = Some(Unsaved::NoRoom)
+        copy.unsaved = Some(Unsaved::NoRoom);
     }),
     ("disk_full", "disk full", |copy| copy.is_disk_full = true),
     ("disk_full", "disk full", |copy| copy.is_exhausted = true),
     ("memory_full", "memory full", |copy| {
-        copy.is_memory_full = true
+        copy.is_memory_full = true;
     }),
     ("deletes_only", "deletes only", |copy| {
-        copy.is_quorum_full = true
+        copy.is_quorum_full = true;
     }),
     ("deletes_only", "deletes only", |copy| {
-        copy.is_member_memory_full = true
+        copy.is_member_memory_full = true;
     }),
     ("files_damaged", "files damaged", |copy| {
-        copy.damaged_files = vec!["a".into()]
+        copy.damaged_files = vec!["a".into()];
     }),
     ("writes_slowed", "writes slowed", |copy| {
-        copy.slows_writes_for = Some(ALL[2])
+        copy.slows_writes_for = Some(ALL[2]);
+    }),
+    ("build_changed", "stalled", |copy| {
+        copy.build = Some("b".into());
+    }),
+    ("build_unconfirmed", "stalled", |copy| {
+        copy.build = Some("b".into());
+        copy.is_unconfirmed = true;
     }),
     ("catching_up", "returning", |copy| copy.is_returning = true),
     ("catching_up", "behind", |copy| copy.applied = Position(1)),
@@ -118,6 +125,7 @@ fn by_members(states: &[LogState; 3]) -> [Health; 3] {
             policy: Policy::default(),
             state,
             is_stopping: false,
+            refusals: Vec::new(),
             linked: linked.clone(),
         };
         let (report, health) = FirstLogTracker::default().update(Instant::ZERO, first, None);
@@ -162,7 +170,7 @@ fn by_keepers(states: &[LogState; 3], is_embedded: bool) -> [Health; 3] {
         ) {
             match action {
                 Action::Send(to, bytes) => {
-                    keepers[to.get() as usize - 1].receive(now, ALL[place], &bytes)
+                    keepers[to.get() as usize - 1].receive(now, ALL[place], &bytes);
                 }
                 Action::Read => keepers[place].on_read(local.catalog.as_ref()),
                 _ => {}
@@ -226,6 +234,8 @@ async fn check_outputs(kind: Kind, name: &str, health: Health) {
         .findings
         .iter()
         .filter(|finding| finding.cause.name() == name)
+        // Followers that start beside an empty leader cannot catch up either.
+        .filter(|finding| name != "catching_up" || finding.about.host() == Some(ALL[0]))
         .collect();
     assert_eq!(found.len(), 1, "{name} under {kind:?}: {health}");
     let step = found[0].next_step();
@@ -241,7 +251,11 @@ async fn check_outputs(kind: Kind, name: &str, health: Health) {
         "{health}"
     );
     let json = get(&health, "/health").await;
-    for part in [r#""ok":false"#, &format!(r#""cause":"{name}""#), &step] {
+    for part in [
+        r#""ok":false"#,
+        &format!(r#""cause":"{name}""#),
+        &format!("{step:?}"),
+    ] {
         assert!(json.contains(part), "{part} in {json}");
     }
     let metrics = get(&health, "/metrics").await;

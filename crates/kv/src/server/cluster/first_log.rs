@@ -61,6 +61,11 @@ fn describe(router: &Router<Backing>, peers: Vec<Peer>) -> FirstLog {
         own: router.map().own,
         policy: *lock(policy),
         state,
+        refusals: node
+            .refusals()
+            .iter()
+            .map(|why| crate::config::with_flags(why))
+            .collect(),
         is_stopping: router.is_stopping.load(Ordering::Relaxed),
         linked: connected
             .map(|lane| (lane.peer, report(lane.peer)))

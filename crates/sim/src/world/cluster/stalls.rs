@@ -124,7 +124,7 @@ impl Stall {
     }
 }
 
-/// Checks the findings on a log of which all voters hang, and the readiness of their hosts.
+/// Checks the findings on a log whose voters hang until it has no leader, and the readiness of their hosts.
 fn check_shared_hang(world: &mut World<'_>, log: usize) -> Result<(), Violation> {
     let id = world.cluster().logs[log].copy;
     for (host, health) in views_of(world, id).collect::<Vec<_>>() {
@@ -133,10 +133,10 @@ fn check_shared_hang(world: &mut World<'_>, log: usize) -> Result<(), Violation>
                 .copy_on(*host)
                 .is_some_and(|copy| copy.trouble == Some(Trouble::Hangs))
         };
-        if health.hosts.len() < 2 || !health.hosts.iter().all(hangs) {
+        if health.leader.is_some() || health.hosts.iter().filter(|host| hangs(host)).count() < 2 {
             continue;
         }
-        world.trace.mark("all copies of a log hung");
+        world.trace.mark("the copies of a log hung");
         let mut found = health
             .findings
             .iter()
