@@ -418,7 +418,7 @@ impl World<'_> {
                 "a move was undone"
             });
             let blames_writes =
-                matches!(&change.state, ChangeState::Undone(why) if why.ends_with("clients write"));
+                matches!(&change.state, ChangeState::Undone(why) if why.contains("clients write"));
             let holds = is_done
                 || !self.cluster().script.is_patient
                 || (blames_writes && self.outruns_fetches(CopyId::new(id, log.birth)));
