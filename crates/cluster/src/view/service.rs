@@ -142,13 +142,8 @@ impl View<'_> {
             let lacks_primary =
                 lead.is_none() && present > 0 && log.policy.write_ack == WriteAck::All;
             if is_stuck && !log.is_in_memory() && with_data < needed {
-                return Some(Goal::Service.unmet(loss(
-                    copy,
-                    needed,
-                    present,
-                    Hosts(empty),
-                    Hosts(kept),
-                )));
+                let cause = loss(copy, needed, present, Hosts(empty), Hosts(kept));
+                return Some(Goal::Service.unmet(cause));
             }
             let remedy = match voters.iter().find(is_silent_newcomer) {
                 Some(host) => Some(Remedy::SilentNewcomer(*host)),
@@ -157,13 +152,8 @@ impl View<'_> {
                 }
                 None => None,
             };
-            let missing = Hosts(
-                voters
-                    .iter()
-                    .filter(|host| !follows(host))
-                    .copied()
-                    .collect(),
-            );
+            let missing = voters.iter().filter(|host| !follows(host));
+            let missing = Hosts(missing.copied().collect());
             let is_heard = |host: &NodeId| self.heard.report(*host).is_some();
             let are_silent = !missing.0.iter().any(is_heard);
             let cause = if voters.iter().any(is_heard) || copy == CopyId::CATALOG {

@@ -173,15 +173,13 @@ impl Cluster {
             ended,
         };
         let ports = serve(service, listener, host.clone(), config.port);
-        let run = run(driver, ports, stopping);
         // A task of its own, so that the logs are also stopped after its panic.
-        let running = spawn(run.in_current_span());
+        let running = spawn(run(driver, ports, stopping).in_current_span());
         spawn(async move {
             let reason = running.await;
             host.stop().await;
-            end.send_replace(Some(
-                reason.unwrap_or(ClusterEnd::Failed(StopReason::Aborted)),
-            ));
+            let reason = reason.unwrap_or(ClusterEnd::Failed(StopReason::Aborted));
+            end.send_replace(Some(reason));
         });
         let this = Self(Arc::new(handle));
         spawn(this.switch_when_due());

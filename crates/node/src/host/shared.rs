@@ -52,6 +52,16 @@ pub(crate) struct SharedParts {
     tending: (oneshot::Sender<()>, Spawned<()>),
 }
 
+/// Returns a call for another thread, which must not keep the journal open.
+fn weakly(journal: &Arc<SharedWriter>, call: fn(&SharedWriter)) -> impl Fn() + Send + Sync + use<> {
+    let journal = Arc::downgrade(journal);
+    move || {
+        if let Some(journal) = journal.upgrade() {
+            call(&journal);
+        }
+    }
+}
+
 impl SharedParts {
     /// Opens the directory of the logs with `open`, beside the `first` log, reads the journal, and takes connections at `port`.
     pub(crate) async fn start(
@@ -83,26 +93,17 @@ impl SharedParts {
         let transport = port
             .bind(PortUser::Logs, bound, Arc::clone(&router) as _, verifier)
             .await?;
-        let queued = Arc::downgrade(&journal);
-        let flush = move || {
-            if let Some(journal) = queued.upgrade() {
-                journal.flush_now();
-            }
-        };
-        let repeater = Repeater::start(transport.clone(), clocks, Box::new(flush))
-            .map_err(StartError::Thread)?;
+        let flush = Box::new(weakly(&journal, SharedWriter::flush_now));
+        let repeater =
+            Repeater::start(transport.clone(), clocks, flush).map_err(StartError::Thread)?;
         let links = Arc::new(Links::new(
             transport.clone(),
             config.id,
             config.peers.clone(),
             true,
         ));
-        let (damaged, disk) = (Arc::downgrade(&journal), journal.directory.journal_disk());
-        let on_damage = move || {
-            if let Some(journal) = damaged.upgrade() {
-                journal.directory.journal().on_damage();
-            }
-        };
+        let disk = journal.directory.journal_disk();
+        let on_damage = weakly(&journal, |journal| journal.directory.journal().on_damage());
         let (stop, stopped) = oneshot::channel();
         let parts = (
             Arc::clone(&journal),
