@@ -105,6 +105,17 @@ impl View<'_> {
         }
     }
 
+    /// Returns `true` if a host says that it lacks the data of its copy.
+    fn has_lost(&self, host: NodeId, copy: CopyId) -> bool {
+        self.heard
+            .report(host)
+            .is_some_and(|report| match report.copies.get(&copy) {
+                Some(own) => own.condition == Condition::CatchingUp,
+                // Without a quorum, nobody invites an empty host to open the catalog.
+                None => copy == CopyId::CATALOG && report.cluster.is_none(),
+            })
+    }
+
     fn missing_quorum(&self, copy: CopyId, log: &Log) -> Option<Unmet> {
         let lead = self.lead(copy, log);
         let is_moving = log.change.is_some() || !log.leaving.is_empty();
@@ -116,10 +127,7 @@ impl View<'_> {
                 report.stores() && (lead.is_none() || report.orphan.is_none())
             })
         };
-        let is_empty = |host: &&NodeId| {
-            let report = self.heard.copy(**host, copy);
-            report.is_some_and(|report| report.condition == Condition::CatchingUp)
-        };
+        let is_empty = |host: &&NodeId| self.has_lost(**host, copy);
         let is_silent_newcomer =
             |host: &&NodeId| !log.hosts.contains(host) && self.heard.report(**host).is_none();
         self.voters(copy, log).iter().find_map(|voters| {

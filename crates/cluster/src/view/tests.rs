@@ -463,3 +463,16 @@ fn a_silent_host_is_one_finding_and_a_lost_quorum_names_the_disk_to_keep() {
     let step = bench.health().findings[0].next_step();
     assert!(step.starts_with("keep the directory of host 4,"), "{step}");
 }
+
+#[test]
+fn a_catalog_whose_other_hosts_are_empty_needs_a_new_cluster() {
+    let mut bench = Bench::new(&[3, 4, 5]);
+    for host in [1, 2] {
+        bench.report(host).copies.clear();
+    }
+    let step = bench.health().findings[0].next_step();
+    assert!(
+        step.contains("of host 3,") && step.contains("new cluster"),
+        "{step}"
+    );
+}
