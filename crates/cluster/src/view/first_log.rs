@@ -225,11 +225,8 @@ impl FirstLog {
                 .members()
                 .map(|id| (id, Arc::clone(&host)))
                 .collect_tree(),
-            logs: inherited
-                .map(|catalog| catalog.logs.clone())
-                .unwrap_or_default(),
             is_managed: false,
-            ..Catalog::default()
+            ..inherited.cloned().unwrap_or_default()
         }
     }
 
@@ -409,6 +406,50 @@ mod tests {
             assert!(health.catalog.serves);
             let members = Configuration::founding(&ALL, &[]);
             assert_eq!(health.successor(ALL[1], &members), Some(ALL[0]));
+        }
+    }
+
+    #[test]
+    fn a_log_of_older_hosts_is_judged_by_their_links_also_during_a_move() {
+        use crate::{LogId, LogSpec, Order};
+        let copy = CopyId::new(LogId::new(1), 0);
+        let log = [
+            Order::create("a", "k", LogSpec::default().copies(1)),
+            Order::Found {
+                copy,
+                lost: None,
+                founders: vec![ALL[2]],
+            },
+            Order::Born(copy, 7),
+        ];
+        let mut catalog = Catalog::default();
+        for order in ALL
+            .map(|id| Order::Add(id, HostRecord::default()))
+            .into_iter()
+            .chain(log)
+        {
+            catalog
+                .apply(quorate_core::Timestamp::ZERO, order)
+                .expect("a valid order");
+        }
+        let change = crate::Change {
+            log: copy.log,
+            hosts: vec![ALL[1]],
+            leader: None,
+            source: None,
+            why: String::new(),
+            state: crate::ChangeState::Done,
+            evens: false,
+            policy: None,
+        };
+        catalog.changes.insert(1, change.into());
+        Arc::make_mut(catalog.logs.get_mut(&copy.log).expect("it exists")).change = Some(1);
+        for is_linked in [true, false] {
+            let mut first = follower(live(), None);
+            first.linked.retain(|host, _| is_linked || *host != ALL[2]);
+            let (_, health) =
+                FirstLogTracker::default().update(Instant::ZERO, first, Some(&catalog));
+            assert_eq!(health.logs[0].serves, is_linked);
         }
     }
 
