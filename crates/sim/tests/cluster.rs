@@ -39,6 +39,13 @@ fn a_backup_that_alone_knows_of_its_removal_is_promoted() {
     assert!(report.marks.contains("a keeper promoted a backup"));
 }
 
+#[test]
+fn a_command_that_hangs_on_all_copies_counts_against_no_host() {
+    let report = CLUSTER.run(&CLUSTER.draw(428, &quorate_sim::Options::default()), false);
+    assert_eq!(report.violation, None);
+    assert!(report.marks.contains("the copies of a log hung"));
+}
+
 #[track_caller]
 fn assert_switches_pass(seed: u64) {
     let plan = SWITCHES.draw(seed, &quorate_sim::Options::default());

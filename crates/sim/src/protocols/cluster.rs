@@ -69,7 +69,6 @@ const RARE: &[&str] = &[
     "a cluster needed an operator",
     "a copy has failed",
     "a copy that applied nothing was named",
-    "the copies of a log hung",
     "a copy was deleted",
     "a copy was set aside",
     "a copy took no entries for lack of room",

@@ -425,6 +425,11 @@ impl World<'_> {
             ensure(holds, "a slow move is not given up (G9)", || {
                 format!("{change:?}")
             })?;
+            if blames_writes && self.cluster().script.is_patient {
+                // The move cannot end at this speed, so the operator follows its advice.
+                self.cluster_mut().slow = Duration::ZERO;
+                self.cluster_mut().script.is_patient = false;
+            }
         }
         Ok(())
     }
