@@ -511,8 +511,11 @@ impl World<'_> {
             let places = running
                 .iter()
                 .map(|it| self.place(crate::world::index(**it), index));
-            let mut whole =
-                places.filter(|at| self[*at].facts.is_whole() && !self.awaits_replacement(*at, id));
+            let mut whole = places.filter(|at| {
+                self[*at].facts.is_whole()
+                    && !self.awaits_replacement(*at, id)
+                    && !self.has_missed_birth(*at, id)
+            });
             if is_steady && has_quorum && (has_catalog || log.hosts.len() > 1) {
                 owing.extend(whole.next());
             }
