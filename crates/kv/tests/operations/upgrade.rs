@@ -193,7 +193,9 @@ fn catch_up(senders: &str, receiver: &str) {
     let cluster = Cluster::new();
     let often = ["--snapshot-every-bytes", "65536"];
     let start = |program, id| Member::ready(&mut cluster.founder(program, id, &often));
-    let (first, _second, late) = (start(senders, 1), start(senders, 2), start(receiver, 3));
+    // Two new founders would found a history without it, and then refuse an old program.
+    let late = start(receiver, 3);
+    let (first, _second) = (start(senders, 1), start(senders, 2));
     let value = "v".repeat(4000);
     let write = |keys: std::ops::Range<usize>| {
         keys.for_each(|key| first.until(&format!("SET {key} {value}\n"), "+OK\r\n"));

@@ -117,7 +117,10 @@ impl Hosts {
         (1..=3).for_each(|id| this.start(id));
         this.order(1, &format!("create {policy}"));
         this.order(1, "settle");
-        let config = ClusterClient::config(this.addresses[..3].iter().map(|[_, clients]| clients));
+        let mut config =
+            ClusterClient::config(this.addresses[..3].iter().map(|[_, clients]| clients));
+        // Three unoptimised hosts on a busy machine take long for a command of 150 MB.
+        config.timeouts.deadline = Duration::from_secs(300);
         let client = ClusterClient::connect_with(config).await.unwrap();
         (this, Database::new(client.log(LOG).await.unwrap()))
     }
