@@ -29,6 +29,7 @@ async function pipelines(r) {
     pipeline.set(`p${number % 10}`, number).get(`p${number % 10}`);
   }
   const answers = await pipeline.exec();
+  assert.ifError(answers.find(([error]) => error)?.[0]);
   assert(answers.every(([error, answer], at) => !error && answer === (at % 2 ? `${at >> 1}` : "OK")));
 }
 
