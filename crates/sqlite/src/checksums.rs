@@ -123,7 +123,7 @@ fn checksum(block: &[u8]) -> u32 {
     (xxh3_64(block) as u32).max(UNWRITTEN + 1)
 }
 
-/// What a file has to hold. Its last block counts as filled with zeros.
+/// Expected contents of a file. Its last block counts as filled with zeros.
 #[derive(Default, Serialize, Deserialize)]
 struct Expected {
     length: u64,

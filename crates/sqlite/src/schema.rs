@@ -1,4 +1,4 @@
-//! What the writer has to know of the schema, from the second rules on.
+//! Facts of the schema that the writer needs, from the second rules on.
 
 use crate::SqlError;
 use crate::connection::{Connection, stack_of};

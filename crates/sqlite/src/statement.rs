@@ -22,12 +22,12 @@ pub struct Statement {
     /// A command stores them apart, so that a statement keeps its format.
     #[serde(skip)]
     pub(crate) requirements: Requirements,
-    /// What is wrong with the parameters.
+    /// Fault in the parameters.
     #[serde(skip)]
     fault: Option<Box<SqlError>>,
 }
 
-/// What a statement has to result in, or its transaction fails.
+/// Results that a statement must have, or its transaction fails.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Requirements {
     pub(crate) changes: Option<u64>,
@@ -170,7 +170,7 @@ pub(crate) enum Command {
     Since(Rules, Work),
 }
 
-/// What only the second rules and later ones can do.
+/// Work that only the second rules and later ones can do.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Work {
     /// Statements, and the requirements of each.

@@ -1,4 +1,4 @@
-//! Whose fault it is if a state machine fails: that of one copy, or that of the log.
+//! Blame for a state machine that fails: it lies with one copy, or with the log.
 //!
 //! A command that panics on all copies says nothing about their hosts, which go on serving other
 //! logs. One that panics on a single copy shows a faulty release, whose rollout has to stop.

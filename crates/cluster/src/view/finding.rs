@@ -226,7 +226,7 @@ pub enum Cause {
     },
 }
 
-/// What the cluster does about a cause, or why it cannot. Later variants ask more of the operator.
+/// Answer of the cluster to a cause, or its obstacle. Later variants ask more of the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Remedy {
     Queued,

@@ -1,4 +1,4 @@
-//! What the second rules allow, and what they still have to refuse.
+//! SQL that the second rules allow, and SQL that they still have to refuse.
 
 use quorate::{ApplyContext, DiskMachine, SnapshotSource, StateMachine, Timestamp};
 use quorate_sqlite::{SqlError, Value, params};
