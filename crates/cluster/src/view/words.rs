@@ -31,6 +31,8 @@ macro_rules! table {
      $($row:pat $(if $guard:expr)? => $name:literal, $what:literal
         $(, step: $step:literal $(, server: $server:literal)?)?;)*) => {
         impl $type {
+            const NAMES: &[&str] = &[$($name),*];
+
             fn words(&self, $($argument: $kind),*) -> Words {
                 match self {
                     $($inner => $rows,)*
@@ -365,6 +367,12 @@ table! {
 }
 
 impl Cause {
+    /// Returns the name in each row of the table.
+    pub fn names() -> impl Iterator<Item = &'static str> {
+        let all = [Trouble::NAMES, Self::NAMES, Remedy::NAMES].concat();
+        all.into_iter().filter(|name| !name.is_empty())
+    }
+
     /// Returns its name, for programs.
     pub fn name(&self) -> &'static str {
         self.words(LogId::CATALOG, "").name

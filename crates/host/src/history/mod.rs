@@ -150,6 +150,22 @@ pub struct HistoryStatus {
     pub draws_sessions: bool,
 }
 
+impl HistoryStatus {
+    /// Returns the place of an empty member that waits for this reason.
+    #[doc(hidden)]
+    pub fn waiting(reason: String) -> Self {
+        Self {
+            id: None,
+            cluster: ClusterId::default(),
+            met_cluster: None,
+            standing: Standing::Empty,
+            waits_for: Some(reason),
+            ending: None,
+            draws_sessions: false,
+        }
+    }
+}
+
 impl<D: Disk> Admission<D> {
     pub(crate) fn new(start: Start, record: Record, files: Option<Files<D>>, rng: Rng) -> Self {
         let settings = &start.settings;

@@ -22,6 +22,19 @@ pub struct SnapshotFetch {
     pub attempt: u64,
 }
 
+impl SnapshotFetch {
+    /// Returns a fetch that has stored nothing yet.
+    #[doc(hidden)]
+    pub const fn begun(snapshot: SnapshotMeta, from: NodeId, attempt: u64) -> Self {
+        Self {
+            snapshot,
+            from,
+            stored: 0,
+            attempt,
+        }
+    }
+}
+
 /// Fetches since this member last applied an entry of its log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Rounds {
