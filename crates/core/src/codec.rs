@@ -113,6 +113,13 @@ pub(crate) fn append<T: Serialize + ?Sized>(
 /// Output for postcard. That of `to_extend` copies even a long text byte by byte.
 struct Appender<'a>(&'a mut Vec<u8>);
 
+impl Appender<'_> {
+    #[inline]
+    fn extend<const LENGTH: usize>(&mut self, bytes: &[u8]) {
+        self.0.extend_from_slice(&bytes[..LENGTH]);
+    }
+}
+
 impl postcard::ser_flavors::Flavor for Appender<'_> {
     type Output = ();
 
@@ -128,11 +135,16 @@ impl postcard::ser_flavors::Flavor for Appender<'_> {
         reason = "postcard's loop over a number then knows the arm"
     )]
     fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        // Most are numbers of a few bytes, which are not worth a call of `memcpy`.
-        match *bytes {
-            [a] => self.0.push(a),
-            [a, b] => self.0.extend_from_slice(&[a, b]),
-            [a, b, c] => self.0.extend_from_slice(&[a, b, c]),
+        // Most are numbers, times and ids. With a constant length, they need no call of `memcpy`.
+        match bytes.len() {
+            1 => self.0.push(bytes[0]),
+            2 => self.extend::<2>(bytes),
+            3 => self.extend::<3>(bytes),
+            4 => self.extend::<4>(bytes),
+            5 => self.extend::<5>(bytes),
+            6 => self.extend::<6>(bytes),
+            7 => self.extend::<7>(bytes),
+            8 => self.extend::<8>(bytes),
             _ => self.0.extend_from_slice(bytes),
         }
         Ok(())

@@ -195,6 +195,7 @@ impl Sender {
     }
 
     /// Returns the new credit for the log, if it must be told.
+    #[inline]
     pub(crate) fn credit(&mut self, now: Instant, budget: &LinkLimits) -> Option<Credit> {
         self.arm(now, budget);
         let allowance = self.allowance(budget);
