@@ -155,12 +155,6 @@ fn errors_name_their_constraint_and_their_column() {
     assert!(error.to_string().contains("column \"a\""), "{error}");
 }
 
-#[cfg(all(
-    feature = "chrono",
-    feature = "serde_json",
-    feature = "time",
-    feature = "uuid"
-))]
 #[test]
 fn types_of_other_crates_become_values_that_sqlite_understands() {
     use quorate_sqlite::Json;
