@@ -105,6 +105,8 @@ impl Database {
     /// may get other row ids.
     ///
     /// Other calls wait meanwhile, and each host needs room for two more copies of the database.
+    /// On Unix, the call fails with the kind `DiskFull` if no host has that room. If only some lack
+    /// it, their copies halt until they get it.
     ///
     /// # Errors
     /// As [`Self::execute`]. The kind is `Version` until all hosts run 0.1.4.

@@ -56,6 +56,15 @@ impl Sqlite {
         })
     }
 
+    /// Returns `true` unless the pages in use fit twice: into a temporary file, and into the
+    /// write-ahead log. `None` if that is unknown.
+    fn lacks_room_to_vacuum(&self) -> Option<bool> {
+        let view = self.readers.view().ok()?;
+        let number = |sql| view.connection.own(sql).ok().map(i64::unsigned_abs);
+        let pages = number("PRAGMA page_count")? - number("PRAGMA freelist_count")?;
+        Some(free_bytes(&self.vfs.file)? < 2 * pages * number("PRAGMA page_size")?)
+    }
+
     /// Answers the one query that is not for SQLite.
     fn answer_on_state(&self, query: &Statement) -> Option<Output> {
         let state = &self.writer.state;
@@ -102,6 +111,10 @@ impl StateMachine for Sqlite {
             && Command::decode(command).is_some_and(|command| command.rules() > rules)
         {
             return Err(RequestError::NOT_SWITCHED);
+        }
+        // Once it is in the log, each copy without room for it halts, again at each restore.
+        if Command::is_vacuum(command) && self.lacks_room_to_vacuum() == Some(true) {
+            return Err(RequestError::NoRoom);
         }
         Ok(())
     }
@@ -217,6 +230,17 @@ impl DiskMachine for Sqlite {
         vfs.unless_damaged(Ok(())).map_err(io::Error::other)?;
         closed::write(&vfs.file, &state, &vfs.checksums)
     }
+}
+
+#[cfg(unix)]
+fn free_bytes(file: &Path) -> Option<u64> {
+    let disk = rustix::fs::statvfs(file).ok()?;
+    disk.f_bavail.checked_mul(disk.f_frsize)
+}
+
+#[cfg(not(unix))]
+const fn free_bytes(_: &Path) -> Option<u64> {
+    None
 }
 
 impl fmt::Debug for Sqlite {

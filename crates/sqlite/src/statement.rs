@@ -244,6 +244,11 @@ impl Command {
         }
     }
 
+    /// Returns `true` if these bytes are a vacuum. It decodes no other command, as those are longer.
+    pub(crate) fn is_vacuum(bytes: &[u8]) -> bool {
+        bytes.len() <= 3 && matches!(Self::decode(bytes), Some(Self::Since(_, Work::Vacuum)))
+    }
+
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         postcard::from_bytes(bytes)
             .ok()
