@@ -20,6 +20,8 @@ use crate::runtime::tasks::{spawn, spawn_blocking};
 
 const FILE: &str = "builds";
 const FORMAT: Format = Format::new(b"QRTBUILD");
+/// Stands for the names in a file that cannot be read.
+const UNKNOWN: &str = "an unknown build (its file `builds` is damaged)";
 /// Number of copies of a host that replace their snapshots at once.
 pub(super) const RENEWALS_MAX: usize = 4;
 /// Pause after a failed attempt at that.
@@ -52,7 +54,7 @@ impl Builds {
         let mut all: Vec<String> = match FORMAT.read(&self.file) {
             Ok((all, _)) => all,
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-            Err(error) if error.kind() == ErrorKind::InvalidData => vec!["an unknown build".into()],
+            Err(error) if error.kind() == ErrorKind::InvalidData => vec![UNKNOWN.into()],
             Err(error) => return Err(error),
         };
         let mut former = all.clone();
