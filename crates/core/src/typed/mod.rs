@@ -139,6 +139,16 @@ pub trait TypedStateMachine: Clone + Serialize + DeserializeOwned + Send + 'stat
         0
     }
 
+    /// Returns `true` if `command` can make the state larger.
+    ///
+    /// On full disks, such commands fail with [`RequestError::NoRoom`]. That leaves the last space
+    /// to commands that remove data, and to the other logs of the host. With the default, `false`,
+    /// any command may use it up.
+    fn command_adds_data(command: &Self::Command) -> bool {
+        let _ = command;
+        false
+    }
+
     /// Encodes the state as the program of the [version in force](Self::version_in_force) does, for a snapshot before the
     /// switch. [`upgrade`](Self::upgrade) must read it.
     ///
@@ -190,6 +200,10 @@ impl<T: TypedStateMachine> StateMachine for T {
             return Err(RequestError::NOT_SWITCHED);
         }
         Ok(())
+    }
+
+    fn adds_data(&self, command: &[u8]) -> bool {
+        decode_for::<T>(command).is_some_and(|command| T::command_adds_data(&command))
     }
 
     /// Returns the default unless a switch is due, so that other machines add nothing to the log.
@@ -359,6 +373,10 @@ mod tests {
 
         const VERSION: u16 = 2;
 
+        fn command_adds_data(edit: &Edit) -> bool {
+            matches!(edit, Edit::Count(_))
+        }
+
         fn apply(&mut self, _: ApplyContext, edit: Edit) -> u32 {
             let Edit::Count(word) = edit else {
                 return mem::take(&mut self.0).len() as u32;
@@ -384,6 +402,12 @@ mod tests {
             StateMachine::apply(&mut words, AT, &command);
         }
         words
+    }
+
+    #[test]
+    fn a_machine_says_which_commands_add_data() {
+        assert!(words().adds_data(&encode_command(&Edit::Count(String::new()))));
+        assert!(!words().adds_data(&encode_command(&Edit::Clear)));
     }
 
     /// Logs and snapshots on disk have this form.
