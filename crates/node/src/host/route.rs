@@ -30,6 +30,10 @@ const DECISIONS_MAX: usize = 4;
 /// Shortest time between the ticks of any two admissions. Each needs a thread, and thousands may wait for their founders.
 const TICK_GAP: Duration = Duration::from_millis(4);
 
+/// Size below which a message with entries is copied, in bytes. It is a slice of a read buffer of
+/// twice that size, which a quiet log would keep alive long after its busy neighbours.
+const COPIED_BYTES: usize = 32 << 10;
+
 /// First byte of a frame that is for the host itself. Those of logs begin with lower ones.
 pub(super) const FOR_HOST: u8 = 128;
 
@@ -251,13 +255,16 @@ impl Route {
         self.changed.notify_one();
     }
 
-    fn deliver(&self, from: NodeId, lane: Lane, payload: Bytes) {
+    fn deliver(&self, from: NodeId, lane: Lane, mut payload: Bytes) {
         let (bytes, memory) = (payload.len(), &self.memory);
         let is_refused =
             lane == Lane::Bulk && memory.get(Part::Entries) > 0 && memory.pressure().refuses;
         if lane == Lane::Bulk && !is_refused {
             // Before the event loop can take it, which resets the count.
             memory.add(Part::Entries, bytes);
+            if bytes < COPIED_BYTES {
+                payload = Bytes::copy_from_slice(&payload);
+            }
         }
         if is_refused || !self.inbox.offer(from, lane, payload) {
             self.router.dropped.fetch_add(1, Ordering::Relaxed);
