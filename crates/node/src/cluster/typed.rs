@@ -25,6 +25,7 @@ use crate::log::retries::Retrying;
 
 use crate::remote::calls::{Calls, Presence};
 use crate::remote::messages::Place;
+use crate::remote::view_threads::ViewThreads;
 use crate::runtime::BoxFuture;
 use crate::{Host, HostError, LogConfig, SessionConfig};
 
@@ -41,6 +42,7 @@ pub(super) struct Typed {
     pub(super) accepted_builds: Arc<[String]>,
     /// Turns of the copies that replace their snapshots for a new build.
     pub(super) renewals: Arc<Semaphore>,
+    pub(super) view_threads: ViewThreads,
     pub(super) timing: Timing,
     pub(super) catalog_timing: Option<Timing>,
     pub(super) timeouts: SessionConfig,
@@ -97,6 +99,7 @@ impl Program for Typed {
             .filter(|_| id == CopyId::CATALOG)
             .unwrap_or(self.timing);
         let timeouts = self.timeouts;
+        let threads = self.view_threads.clone();
         let accepted = Arc::clone(&self.accepted_builds);
         Box::pin(async move {
             let kind = kinds.0.get(&opening.kind);
@@ -125,7 +128,7 @@ impl Program for Typed {
             let node = open_copy(&host, &Self::name(id), log, opening.founds).await?;
             let receiver = match kind {
                 Some(kind) => Receiver::Clients(
-                    Arc::new(Calls::new(node.clone(), (kind.codec)())),
+                    Arc::new(Calls::new(node.clone(), (kind.codec)(), &threads)),
                     Arc::new(Fence::new(node.clone())),
                     factory,
                 ),

@@ -16,6 +16,7 @@ use super::messages::{
     write_commands, write_history, write_times,
 };
 use super::queries::Queries;
+use super::view_threads::ViewThreads;
 use crate::Node;
 use crate::log::request::WriteKind;
 use crate::log::retries::NO_ANSWER;
@@ -80,11 +81,11 @@ pub(crate) struct Calls<S: StateMachine> {
 }
 
 impl<S: StateMachine> Calls<S> {
-    pub(crate) fn new(node: Node<S>, codec: Codec<S>) -> Self {
+    pub(crate) fn new(node: Node<S>, codec: Codec<S>, threads: &ViewThreads) -> Self {
         Self {
             node,
             codec,
-            queries: Queries::new(),
+            queries: Queries::new(threads),
             exports: Exports::new(),
         }
     }

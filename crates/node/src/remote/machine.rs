@@ -27,7 +27,7 @@ pub trait Queryable: TypedStateMachine {
     /// of [`Self::query`]. A slow query then delays no command. The default offers none.
     ///
     /// The view must not see later commands: use a cheap clone, or a read transaction. A copy has
-    /// at most eight views at once, and further queries wait.
+    /// at most eight views at once, a host runs at most 192, and further queries wait.
     fn query_view(&self, _query: &Self::Query) -> Option<QueryView<Self::Query, Self::Answer>> {
         None
     }

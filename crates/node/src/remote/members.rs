@@ -19,6 +19,7 @@ use super::logs::Logs;
 use super::member::Member;
 use super::messages::{Answer, Call, WITH_TIMES, read_page};
 use super::route::Route;
+use super::shared_query::SharedQueries;
 use super::waits::Waits;
 use super::{ClientConfig, ClientError};
 use crate::log::retries::{Endpoint, NO_ANSWER, Retrying};
@@ -34,6 +35,7 @@ pub(crate) struct Members {
     pub(super) retrying: Retrying<Member>,
     history: Arc<OnceLock<HistoryId>>,
     pub(super) waits: Waits,
+    pub(super) watched: SharedQueries,
     /// Table from which all who ask a cluster for this log get it.
     pub(super) shared_by: Option<Weak<Logs>>,
 }
@@ -48,6 +50,7 @@ impl Members {
             retrying: Retrying::new(members, timeouts),
             history,
             waits: Waits::default(),
+            watched: SharedQueries::default(),
             shared_by: None,
         }
     }

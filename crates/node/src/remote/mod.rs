@@ -26,6 +26,8 @@ mod nesting;
 pub(crate) mod port;
 mod queries;
 mod route;
+mod shared_query;
+pub(crate) mod view_threads;
 mod waits;
 mod watch;
 

@@ -21,6 +21,7 @@ use super::calls::{Calls, Service};
 use super::limits::{Budget, RateLimit};
 use super::machine::{ClusterMachine, Codec};
 use super::messages::{ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, Request, split, write_head};
+use super::view_threads::ViewThreads;
 use crate::Node;
 use crate::runtime::tasks::boxed;
 
@@ -83,9 +84,10 @@ pub async fn serve_clients<S: ClusterMachine>(
     listener: TcpListener,
     config: PortConfig,
 ) {
+    let calls = Calls::new(node.clone(), Codec::plain(), &ViewThreads::default());
     tokio::select! {
         _ = node.stopped() => {}
-        () = serve(Arc::new(Calls::new(node.clone(), Codec::plain())), Listener::Clients(listener), config) => {}
+        () = serve(Arc::new(calls), Listener::Clients(listener), config) => {}
     }
 }
 

@@ -7,16 +7,16 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_core::{Position, ReadLevel, ReadOptions, RequestError, StateMachine};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::machine::{Query, Started};
 use super::messages::Answer;
+use super::view_threads::ViewThreads;
 use crate::Node;
 use crate::log::retries::{NO_ANSWER, lock};
 use crate::runtime::background::in_task;
-use crate::runtime::tasks::{Spawned, spawn_blocking};
 
-/// Largest number of views of one copy. Each has a thread, and keeps an old state alive.
+/// Largest number of views of one copy. Each keeps an old state alive.
 const VIEWS_MAX: usize = 8;
 /// Time for which a query has run if others should go on waiting behind it. A shorter one is not
 /// what they wait for, and a longer one may never end.
@@ -25,6 +25,7 @@ const SLOW_QUERY: Range<Duration> = Duration::from_millis(100)..Duration::from_s
 /// Queries of one copy.
 pub(super) struct Queries {
     turns: Arc<Semaphore>,
+    threads: ViewThreads,
     /// Those that run now, and since when.
     running: Mutex<Vec<(Bytes, Instant)>>,
 }
@@ -49,15 +50,16 @@ impl Drop for Running {
 enum Visit<S> {
     Answered(Started),
     /// It runs on its view, and frees its place also if its caller is not polled.
-    OnView(Spawned<Result<Bytes, RequestError>>),
+    OnView(oneshot::Receiver<Result<Bytes, RequestError>>),
     NoTurn(Query<S>),
     Panicked,
 }
 
 impl Queries {
-    pub(super) fn new() -> Arc<Self> {
+    pub(super) fn new(of_host: &ViewThreads) -> Arc<Self> {
         Arc::new(Self {
             turns: Semaphore::new(VIEWS_MAX).into(),
+            threads: of_host.for_another_copy(),
             running: Mutex::default(),
         })
     }
@@ -135,7 +137,7 @@ impl Queries {
         let entry = (bytes, Instant::now());
         lock(&self.running).push(entry.clone());
         let running = Running {
-            all: self,
+            all: Arc::clone(&self),
             entry,
             _turn: turn,
         };
@@ -146,7 +148,7 @@ impl Queries {
         if !started.has_view {
             return Visit::Answered(started);
         }
-        Visit::OnView(spawn_blocking(move || {
+        Visit::OnView(self.threads.run(move || {
             let _running = running;
             (started.finish)()
         }))

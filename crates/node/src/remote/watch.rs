@@ -6,33 +6,27 @@ use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker, ready};
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_core::Stream;
-use quorate_core::{Position, ReadLevel};
+use quorate_core::Position;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::ClientError;
 use super::client::decode;
 use super::members::Members;
+use super::shared_query::{Level, QUERY_GAP, Seen, SharedQuery};
 use crate::Applied;
 use crate::log::retries::lock;
 use crate::runtime::background::{Background, steady_runtime};
-
-/// Shortest pause between two queries. It is at least as long as the last query took, so that a
-/// watch leaves a busy log its time.
-const QUERY_GAP: Duration = Duration::from_millis(20);
-
-/// Answer, and the time before which the query does not run again.
-type Seen = (Applied<Bytes>, Instant);
 
 /// Answers to one query: the present one, and then each that differs from the last.
 ///
 /// An expiry is a change like a command. Answers come in the order of the log. A watch leaves out
 /// those that pass while it is not asked, or within some 20 ms; a [`Feed`](crate::Feed) misses
-/// nothing. The query runs again after the log has changed, so keep it short.
+/// nothing. The query runs again after the log has changed, so keep it short. Watches with equal
+/// queries share these runs, if their clients share a session.
 ///
 /// As a [`Stream`], it ends after an error that is not [retryable](ClientError::is_retryable).
 ///
@@ -54,7 +48,7 @@ pub struct Watch<A> {
 /// The part of a watch that does not depend on the state machine.
 struct Answers {
     members: Arc<Members>,
-    query: Result<Bytes, ClientError>,
+    query: Result<Arc<SharedQuery>, ClientError>,
     last: Option<Seen>,
     /// Runs from the first poll until the caller takes an answer, or until a final error.
     task: Background<ClientError>,
@@ -73,8 +67,8 @@ impl<A: DeserializeOwned> Watch<A> {
     pub(super) fn new(members: Arc<Members>, query: Result<Bytes, ClientError>) -> Self {
         Self {
             answers: Answers {
+                query: query.map(|bytes| members.watched.get(bytes)),
                 members,
-                query,
                 last: None,
                 task: Background::default(),
                 offer: Arc::default(),
@@ -132,7 +126,7 @@ impl Answers {
 /// an error that asking again does not mend.
 async fn follow(
     members: Arc<Members>,
-    query: Bytes,
+    query: Arc<SharedQuery>,
     taken: Option<Seen>,
     offer: Arc<Mutex<Offer>>,
 ) -> ClientError {
@@ -167,13 +161,14 @@ async fn follow(
 /// one again when the log has not changed for a while.
 async fn next_answer(
     members: &Arc<Members>,
-    query: &Bytes,
+    query: &SharedQuery,
     last: Option<&Seen>,
     confirms: bool,
 ) -> Result<Seen, ClientError> {
-    let seen = |(answer, took)| (answer, Instant::now() + QUERY_GAP.max(took));
     let Some((last, not_before)) = last else {
-        return members.timed_query(Position::ZERO, query).await.map(seen);
+        return query
+            .read_alone(members, Level::OfPolicy, Position::ZERO)
+            .await;
     };
     let was_away = not_before.elapsed() > members.retrying.config().patience;
     sleep_until(*not_before).await;
@@ -186,12 +181,9 @@ async fn next_answer(
         Ok((last.clone(), Instant::now()))
     } else if was_away {
         // The member may have applied that change long ago, and be cut off since.
-        members.timed_query(applied, query).await.map(seen)
+        query.read(members, Level::OfPolicy, applied).await
     } else {
-        members
-            .timed_read(ReadLevel::Local.after(applied), query)
-            .await
-            .map(seen)
+        query.read(members, Level::Local, applied).await
     }
 }
 

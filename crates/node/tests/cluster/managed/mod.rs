@@ -13,6 +13,7 @@ mod moves;
 mod names;
 mod policies;
 mod stops;
+mod watches;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
