@@ -40,7 +40,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return;
         }
         self.on_version(from, &parcel, info);
-        self.on_digests(from, info);
+        self.on_digests(from, info, out);
         self.on_disks(now, from, info);
         self.on_receiver(now, from, info);
         if parcel.heartbeat_kind().is_some() {

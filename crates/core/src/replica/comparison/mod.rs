@@ -175,8 +175,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Processes the digests that `from` sends.
-    pub(super) fn on_digests(&mut self, from: NodeId, info: &SenderInfo) {
-        self.share_doubt(info);
+    pub(super) fn on_digests(&mut self, from: NodeId, info: &SenderInfo, out: &mut Effects<L, S>) {
+        self.share_doubt(info, out);
         if !self.log.configuration().contains(from) && self.leading.status.leader != Some(from) {
             return;
         }

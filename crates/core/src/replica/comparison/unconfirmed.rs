@@ -7,6 +7,7 @@
 
 use super::StateDigest;
 use crate::replica::Replica;
+use crate::replica::event::Effects;
 use crate::{Position, ReplicatedLog, SenderInfo, StateMachine};
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
@@ -24,9 +25,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Lets an empty member share the doubt of a sender, whose old commands it is about to apply.
-    pub(super) fn share_doubt(&mut self, info: &SenderInfo) {
-        if info.state == Some(StateDigest::WITHHELD) && self.leading.status.last == Position::ZERO {
+    pub(super) fn share_doubt(&mut self, info: &SenderInfo, out: &mut Effects<L, S>) {
+        let is_empty = self.leading.status.last == Position::ZERO;
+        if info.state == Some(StateDigest::WITHHELD) && is_empty && !self.is_unconfirmed() {
             self.await_confirmation();
+            // Commands that wait for a leader would get their replies from the state in doubt.
+            self.fail_pending(out);
         }
     }
 
