@@ -12,8 +12,8 @@ const CODE_MAP: &str = "docs/code-map.md";
 /// The letters of `docs/scenarios.md`, each with its highest number.
 #[rustfmt::skip]
 const LETTERS: [(char, u32); 12] = [
-    ('D', 6), ('E', 4), ('C', 11), ('T', 3), ('A', 11), ('R', 30),
-    ('P', 20), ('X', 14), ('S', 7), ('W', 7), ('N', 4), ('L', 9),
+    ('D', 6), ('E', 4), ('C', 12), ('T', 3), ('A', 11), ('R', 30),
+    ('P', 20), ('X', 14), ('S', 7), ('W', 7), ('N', 4), ('L', 10),
 ];
 /// Numbers that are not used.
 const UNUSED: [&str; 2] = ["C10", "X2"];

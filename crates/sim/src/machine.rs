@@ -28,6 +28,22 @@ struct Constructors {
 thread_local! {
     /// Those of the machine that was selected last. A run has one thread.
     static CONSTRUCTORS: Cell<Option<Constructors>> = const { Cell::new(None) };
+    /// Last log index whose command gets another result from the selected build.
+    static REWRITES_UPTO: Cell<Position> = const { Cell::new(Position::ZERO) };
+    /// Number of commands that were applied since [`count_commands`] began.
+    static COMMANDS: Cell<u32> = const { Cell::new(0) };
+}
+
+/// Lets the machines of this thread give another result to the commands up to this log index.
+pub(crate) fn rewrite_upto(last: Position) {
+    REWRITES_UPTO.set(last);
+}
+
+/// Runs `work`, and returns the number of commands that it has applied.
+pub(crate) fn count_commands(work: &mut dyn FnMut()) -> u32 {
+    COMMANDS.set(0);
+    work();
+    COMMANDS.get()
 }
 
 fn constructors() -> Constructors {
@@ -54,13 +70,15 @@ pub(crate) struct AppliedCommand {
     pub(crate) time: Timestamp,
 }
 
-/// Change of a state that no command has caused.
+/// Way in which a state is wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Damage {
     /// Snapshots have the right state.
     InMemory,
     /// Snapshots have the wrong state, too.
     Lasting,
+    /// Another build has given an old command another result.
+    Rewritten,
 }
 
 impl AnyMachine {
@@ -113,7 +131,11 @@ impl AnyMachine {
 
     /// Returns `true` if rebuilding the state from a snapshot need not repair it.
     pub(crate) fn is_lost(&self) -> bool {
-        self.damage.get() == Some(Damage::Lasting)
+        self.damage.get() == Some(Damage::Lasting) || self.is_rewritten()
+    }
+
+    pub(crate) fn is_rewritten(&self) -> bool {
+        self.damage.get() == Some(Damage::Rewritten)
     }
 
     /// Returns `true` once it has answered a command without applying it.
@@ -193,6 +215,10 @@ macro_rules! machine {
                     fingerprint: fingerprint(0, command),
                     time: at.time,
                 });
+                COMMANDS.set(COMMANDS.get() + 1);
+                if at.position <= REWRITES_UPTO.get() {
+                    self.damage(Damage::Rewritten);
+                }
                 self.machine.apply(at, command)
             }
 

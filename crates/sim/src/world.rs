@@ -146,6 +146,8 @@ pub(crate) struct World<'a> {
     /// that was based on an old configuration. The cluster may then stop forever.
     is_stranded: bool,
     large_state: Option<LargeState>,
+    /// Time that applying one command takes.
+    command_time: Duration,
     /// Set if the machines are on disk.
     folders: Option<folders::Folders>,
     /// Digest of the final state machine.
@@ -302,6 +304,7 @@ impl<'a> World<'a> {
             moved: Moment::START,
             is_stranded: false,
             large_state: LargeState::of(extra),
+            command_time: Duration::ZERO,
             folders: folders::Folders::of_run(plan.seed).filter(|_| family == Family::Hosts),
             state: None,
             runs: 0,

@@ -18,5 +18,6 @@ mod directories;
 mod explore;
 mod health;
 mod own_machine;
+mod replay;
 mod rest;
 mod upgrade;

@@ -107,6 +107,23 @@ pub enum ExtraFaultKind {
     ///
     /// The end waits until every quorum has a backup with all that the leader has stored.
     OldPrimaryDisk,
+    /// Members crash, and start with another build of the state machine. No seed draws this.
+    ///
+    /// At the end, the operator takes back a build that rewrites. If all members have got a build
+    /// that does not, the operator accepts it on the first member.
+    #[doc(hidden)]
+    OtherBuild {
+        /// Members, one bit each.
+        members: u16,
+        /// `true` if the build gives old commands another result.
+        rewrites: bool,
+    },
+    /// Applying a command blocks its host. No seed draws this.
+    #[doc(hidden)]
+    SlowCommands {
+        /// Duration of one command.
+        each: Duration,
+    },
 }
 
 /// Data that a disk has lost although the member had confirmed it.
@@ -136,6 +153,8 @@ impl ExtraFaultKind {
             Self::Cluster(_) => "cluster",
             Self::NarrowLinks { .. } => "narrow links",
             Self::LargeState { .. } => "large state",
+            Self::OtherBuild { .. } => "other build",
+            Self::SlowCommands { .. } => "slow commands",
             Self::ReplaceVoters => "all voters replaced",
             Self::CutFromVoters => "leader cut off from voters",
             Self::DamageState { .. } | Self::CorruptState { .. } => "damaged state",
@@ -194,6 +213,8 @@ impl ExtendedPlan {
             | ExtraFaultKind::Cluster(_)
             | ExtraFaultKind::NarrowLinks { .. }
             | ExtraFaultKind::LargeState { .. }
+            | ExtraFaultKind::OtherBuild { .. }
+            | ExtraFaultKind::SlowCommands { .. }
             | ExtraFaultKind::DamageState { .. }
             | ExtraFaultKind::DamageSnapshots
             | ExtraFaultKind::DamageJournals

@@ -152,6 +152,9 @@ impl World<'_> {
         if running.configured.replace(configured) != Some(configured) || checkers.is_lossy() {
             checkers.on_configured(at.host, configured, running.engine.configuration())?;
         }
+        if running.engine.machine().is_rewritten() {
+            self.trace.mark("another build rewrote the past");
+        }
         if state.differs {
             checkers.on_rebuild(at.host);
         }
@@ -349,8 +352,12 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Checks that a member answers no clients while its state differs from that of the majority.
+    /// Checks that a member answers no clients while its state is rewritten or overruled.
     pub(super) fn check_answering(&self, at: At, by: Answering) -> Verdict {
+        let invariant = "no client sees a rewritten past (C12)";
+        self.ensure(!by.is_rewritten, at, invariant, || {
+            format!("it answers at {}", by.applied)
+        })?;
         let what = || format!("it answers, but differs since {:?}", by.differs_since);
         self.ensure(
             by.differs_since.is_none(),

@@ -57,6 +57,8 @@ pub(crate) struct Start {
     pub(super) retention: Option<Retention>,
     /// Argument of [`Replica::store_entries`].
     pub(super) entries_percent: Option<u64>,
+    /// `true` if another build has run the stored commands.
+    pub(super) needs_confirmation: bool,
     pub(super) now: Instant,
 }
 
@@ -215,6 +217,9 @@ impl<'a, P: Protocol> LogKind<'a> for Noted<'a, P> {
         }
         if let Some(percent) = start.entries_percent {
             replica.store_entries(percent);
+        }
+        if start.needs_confirmation {
+            replica.await_confirmation();
         }
         let generation = replica.seal_status().generation.number;
         let engine = Driven {
@@ -534,6 +539,7 @@ impl<P: Protocol> Driver<Log<P>, AnyMachine> for Tap<'_, '_, '_, P> {
                 io.answering = Answering {
                     applied: replica.applied(),
                     differs_since: replica.differs_since(),
+                    is_rewritten: replica.machine().is_rewritten(),
                     has_leader: replica.status().leader.is_some(),
                     next_expiry: replica.machine().wakeup(),
                 };

@@ -1,15 +1,18 @@
 //! Start and end of faults.
 
+mod builds;
 mod damage;
 mod extras;
 mod histories;
 mod hosts;
+mod slow_commands;
 
 use std::time::Duration;
 
 use quorate_core::{Epoch, Position, Rng};
 use quorate_host::engine::Request;
 
+pub(super) use self::builds::Build;
 use super::engine::Input;
 use super::{At, Event, Family, LogEvent, World};
 use crate::checker::Verdict;
@@ -150,6 +153,7 @@ impl World<'_> {
     pub(super) fn heal(&mut self) {
         self.trace.line(self.now, None, || "healed".to_owned());
         self.is_aiming = false;
+        self.command_time = Duration::ZERO;
         self.complete_upgrade();
         let latest = self.network.heal(self.now);
         if self.family == Family::Faults {

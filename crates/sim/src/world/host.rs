@@ -14,6 +14,7 @@ use super::checks::Facts;
 use super::cluster::{Copy, Driver};
 use super::directory::Task;
 use super::engine::{AnyEngine, State};
+use super::faults::Build;
 use super::journal::Process;
 use super::messages::{Message, Origin};
 use super::stragglers::Stragglers;
@@ -98,6 +99,7 @@ pub(super) struct Losses {
 #[derive(Default)]
 pub(super) struct Slot<'a> {
     pub(super) running: Option<Running<'a>>,
+    pub(super) build: Build,
     /// Number of the run. It changes with each start and end, so that old events are ignored.
     pub(super) run: u64,
     pub(super) task: Task,

@@ -25,7 +25,7 @@ use super::programs::SWITCH;
 use crate::Claim;
 use crate::client::AnyWorkload;
 use crate::disk::SimDisk;
-use crate::machine::{AnyMachine, AnySnapshot, AppliedCommand};
+use crate::machine::{AnyMachine, AnySnapshot, AppliedCommand, count_commands};
 
 pub(super) enum Output {
     /// The log has committed entries in this epoch.
@@ -35,6 +35,8 @@ pub(super) enum Output {
         is_leader: bool,
     },
     Applied(Vec<AppliedCommand>),
+    /// Slow commands have taken this long.
+    Blocked(Duration),
     /// The log is about to write its first record of this generation, with this mark.
     Entered(u32, Mark),
     /// The log has written a record of this size.
@@ -102,6 +104,7 @@ pub(super) struct About {
 pub(super) struct Answering {
     pub(super) applied: Position,
     pub(super) differs_since: Option<Position>,
+    pub(super) is_rewritten: bool,
     pub(super) has_leader: bool,
     pub(super) next_expiry: Option<Timestamp>,
 }
@@ -140,6 +143,8 @@ pub(super) struct TurnIo<'a> {
     pub(super) has_applied: bool,
     /// `false` while a slow state machine lets commands wait.
     pub(super) applies: bool,
+    /// Time that applying one command takes.
+    pub(super) command_time: Duration,
 }
 
 impl TurnIo<'_> {
@@ -277,7 +282,11 @@ impl Io for TurnIo<'_> {
     fn apply(&mut self, _: Instant, _: bool, apply: &mut dyn FnMut()) {
         self.has_applied = true;
         if self.applies {
-            apply();
+            let took = self.command_time * count_commands(apply);
+            if !took.is_zero() {
+                self.clock.now = self.clock.now + took;
+                self.outputs.push(Output::Blocked(took));
+            }
         }
     }
 

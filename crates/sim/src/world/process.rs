@@ -406,6 +406,7 @@ impl<'a> World<'a> {
             engine,
             retention,
             entries_percent: self.entries_percent(at),
+            needs_confirmation: self[at].build.needs_confirmation,
             now: self.hosts[at.host].clock.monotonic(self.now),
         })
     }

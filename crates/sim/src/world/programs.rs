@@ -7,6 +7,7 @@ use quorate_host::engine::Request;
 use super::engine::Input;
 use super::{At, Event, World};
 use crate::checker::Verdict;
+use crate::machine::rewrite_upto;
 
 /// Request id of a switch. Clients have lower ones.
 pub(super) const SWITCH: Ticket = Ticket(u64::MAX);
@@ -19,6 +20,7 @@ impl World<'_> {
 
     /// Tells the workload whose program runs next.
     pub(super) fn enter_program(&self, at: At) {
+        rewrite_upto(self[at].build.rewrites_upto);
         self.logs[at.log]
             .crowd
             .workload

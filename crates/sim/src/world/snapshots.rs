@@ -43,9 +43,16 @@ impl World<'_> {
     }
 
     /// Schedules a task behind those that the thread has.
-    pub(super) fn queue_snapshot_task(&mut self, at: At, task: SnapshotTask<AnySnapshot>) {
+    pub(super) fn queue_snapshot_task(
+        &mut self,
+        at: At,
+        task: SnapshotTask<AnySnapshot>,
+    ) -> Verdict {
         let micros = match &task {
             SnapshotTask::Take { image, .. } => {
+                let holds = !self.running(at).engine.machine().is_rewritten();
+                let what = || "it takes a snapshot".to_owned();
+                self.ensure(holds, at, "a rewritten past is never stored (C12)", what)?;
                 if image.follows().is_some() {
                     self.trace.mark("a snapshot of entries was taken");
                 }
@@ -72,6 +79,7 @@ impl World<'_> {
         running.snapshots_until = running.snapshots_until.max(due);
         let (due, event) = (running.snapshots_until, LogEvent::Snapshot(task));
         self.agenda.put(due, Event::Log(at, self[at].run, event));
+        Ok(())
     }
 
     pub(super) fn on_snapshot_task(&mut self, at: At, task: SnapshotTask<AnySnapshot>) -> Step {

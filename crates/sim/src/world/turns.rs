@@ -116,6 +116,7 @@ impl World<'_> {
             answering: Answering::default(),
             has_applied: false,
             applies: slot.copy.machine.applies(self.now),
+            command_time: self.command_time,
         });
         (slot.ran, running.state) = (self.now, running.engine.state());
         let has_commands = running.state.applied < running.state.committed()
@@ -161,6 +162,7 @@ impl World<'_> {
                 self.on_persist(at, record, bytes)?;
             }
             Output::Applied(commands) => self.check_applied(at, commands)?,
+            Output::Blocked(took) => self.on_slow_commands(at, took)?,
             Output::Entered(generation, first) => self.on_entered(at, generation, first)?,
             Output::Placed(place) => self[at].facts.records.on_placed(place),
             Output::Synced(upto) => {
@@ -200,7 +202,7 @@ impl World<'_> {
             Output::ForKeeper(ticket, answer) => {
                 self.on_keeper_answer(at.host, ticket, answer);
             }
-            Output::Snapshot(task) => self.queue_snapshot_task(at, *task),
+            Output::Snapshot(task) => self.queue_snapshot_task(at, *task)?,
             Output::Update(update) => self.on_update(at, &update)?,
             Output::Panicked(what) => return Err(Violation::new("no assertion fails", what).into()),
             Output::Shrinks => {

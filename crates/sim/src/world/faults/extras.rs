@@ -47,6 +47,10 @@ impl World<'_> {
                 host.losses.image = (loss == Loss::Latest).then(|| host.disk.image());
             }
             ExtraFaultKind::LargeState { .. } => self.set_catching_up_goal(),
+            ExtraFaultKind::OtherBuild { members, rewrites } => {
+                self.install_build(members, rewrites)
+            }
+            ExtraFaultKind::SlowCommands { each } => self.command_time = each,
             ExtraFaultKind::OldDisk => self.copy_voter(index, 1),
             ExtraFaultKind::OldPrimaryDisk => self.copy_voter(index, 0),
             ExtraFaultKind::DamageRecords { member } => self.hosts[member].disk.watch_writes(),
@@ -69,6 +73,10 @@ impl World<'_> {
             } => self.is_aiming = false,
             _ if self.family != Family::Faults => {}
             ExtraFaultKind::Forget { member, loss } => self.forget(member, loss),
+            ExtraFaultKind::OtherBuild { members, rewrites } => {
+                self.decide_on_build(members, rewrites)
+            }
+            ExtraFaultKind::SlowCommands { .. } => self.command_time = Duration::ZERO,
             ExtraFaultKind::OldDisk => self.revert_follower(index),
             ExtraFaultKind::OldPrimaryDisk => self.revert_primary(index),
             ExtraFaultKind::DamageRecords { member } => {
