@@ -47,7 +47,6 @@ use crate::remote::calls::Service;
 use crate::remote::hosts::Hosts;
 use crate::remote::logs::Logs;
 use crate::remote::port::{self, Listener};
-use crate::remote::view_threads::ViewThreads;
 use crate::runtime::tasks::spawn;
 use crate::runtime::{BoxFuture, blocking};
 use crate::{Host, HostError, PortConfig, SessionConfig, StartError, StopReason};
@@ -129,7 +128,7 @@ impl Cluster {
             kinds: Arc::clone(&kinds),
             accepted_builds: config.accepted_builds.into(),
             renewals: tokio::sync::Semaphore::new(builds::RENEWALS_MAX).into(),
-            view_threads: ViewThreads::default(),
+            view_threads: Arc::default(),
             timing: config.timing,
             catalog_timing: config.catalog_timing,
             timeouts,

@@ -42,7 +42,7 @@ pub(super) struct Typed {
     pub(super) accepted_builds: Arc<[String]>,
     /// Turns of the copies that replace their snapshots for a new build.
     pub(super) renewals: Arc<Semaphore>,
-    pub(super) view_threads: ViewThreads,
+    pub(super) view_threads: Arc<ViewThreads>,
     pub(super) timing: Timing,
     pub(super) catalog_timing: Option<Timing>,
     pub(super) timeouts: SessionConfig,
@@ -99,7 +99,7 @@ impl Program for Typed {
             .filter(|_| id == CopyId::CATALOG)
             .unwrap_or(self.timing);
         let timeouts = self.timeouts;
-        let threads = self.view_threads.clone();
+        let threads = Arc::clone(&self.view_threads);
         let accepted = Arc::clone(&self.accepted_builds);
         Box::pin(async move {
             let kind = kinds.0.get(&opening.kind);
