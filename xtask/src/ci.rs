@@ -1,6 +1,6 @@
 //! `cargo xtask ci`: the checks that each change needs, step by step; the first failure ends it.
 //! They use fixed seeds, so that a commit always gets the same verdict. `--all` adds the slow checks,
-//! and seeds that are drawn from the commit.
+//! and seeds that are drawn from the commit. That takes long, so it goes on after a failure.
 //!
 //! The simulator and the checks that use one processor run beside the other steps, at the lowest
 //! priority: they use the time in which tests wait. A step whose program is missing is skipped,
@@ -28,6 +28,8 @@ struct Step {
     needs: &'static [Need],
     /// `true` if it runs only with `--all`.
     is_slow: bool,
+    /// `true` if its failure ends the run at once.
+    is_fatal: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -48,6 +50,7 @@ fn step(name: &str, line: &str) -> Step {
         environment: Vec::new(),
         needs: &[],
         is_slow: false,
+        is_fatal: true,
     }
 }
 
@@ -315,12 +318,18 @@ fn page() -> Result<[Step; 4]> {
     Ok(steps.map(|step| step.needs(NEEDS).slow()))
 }
 
-type Table = Vec<(String, f64)>;
+struct Outcome {
+    name: String,
+    seconds: f64,
+    has_passed: bool,
+}
+
+type Table = Vec<Outcome>;
 
 /// Runs the steps, and with `all` also the slow ones.
 ///
 /// # Errors
-/// Names the step that failed.
+/// Names the steps that failed.
 pub(crate) fn run(all: bool) -> Result<()> {
     run_steps(all).inspect_err(|_| process::kill_all())
 }
@@ -356,6 +365,9 @@ fn run_steps(all: bool) -> Result<()> {
     let mut skipped = Vec::new();
     for steps in [&mut steps, &mut simulations, &mut cross, &mut serial] {
         steps.retain(|step| all || !step.is_slow);
+        for step in &mut *steps {
+            step.is_fatal = !all;
+        }
         skipped.extend(remove_unavailable(steps));
     }
     if !skipped.is_empty() && is_ci() {
@@ -381,13 +393,24 @@ fn run_steps(all: bool) -> Result<()> {
     for lane in lanes.into_iter().rev() {
         table_beside.extend(lane.finish()?);
     }
-    let which = if skipped.is_empty() { "" } else { " that ran" };
-    println!("{}", heading(&format!("\nall steps{which} passed")));
+    println!();
     print(&table);
     println!("beside them:");
     print(&table_beside);
     println!("{:>7.1} s  in all", began.elapsed().as_secs_f64());
     print_skipped(&skipped);
+    check_outcomes(table.iter().chain(&table_beside))?;
+    let which = if skipped.is_empty() { "" } else { " that ran" };
+    println!("{}", heading(&format!("all steps{which} passed")));
+    Ok(())
+}
+
+fn check_outcomes<'a>(all: impl Iterator<Item = &'a Outcome>) -> Result<()> {
+    let failed = all.filter(|outcome| !outcome.has_passed);
+    let names: Vec<_> = failed.map(|outcome| outcome.name.as_str()).collect();
+    if !names.is_empty() {
+        bail!("these steps failed: {}", names.join("; "));
+    }
     Ok(())
 }
 
@@ -417,7 +440,7 @@ fn print_skipped(lines: &[String]) {
 }
 
 fn print(table: &Table) {
-    for (name, seconds) in table {
+    for Outcome { name, seconds, .. } in table {
         println!("{seconds:>7.1} s  {name}");
     }
 }
@@ -460,7 +483,11 @@ fn simulate(steps: Vec<Step>, output: &File) -> Result<Table> {
         compare_traces(log).context("simulations differ between builds")?;
     }
     let seconds = compared.elapsed().as_secs_f64();
-    table.push(("traces of two builds".to_owned(), seconds));
+    table.push(Outcome {
+        name: "traces of two builds".to_owned(),
+        seconds,
+        has_passed: true,
+    });
     Ok(table)
 }
 
@@ -502,14 +529,14 @@ impl Step {
         self
     }
 
-    fn run(self) -> Result<(String, f64)> {
+    fn run(self) -> Result<Outcome> {
         println!("{}", heading(&format!("\n== {self}")));
         let began = Instant::now();
         let status = process::run(self.command()?);
         self.judge(began, status)
     }
 
-    fn run_beside(self, lane: usize, mut output: &File) -> Result<(String, f64)> {
+    fn run_beside(self, lane: usize, mut output: &File) -> Result<Outcome> {
         writeln!(output, "\n== {self}")?;
         let mut command = self.command()?;
         command
@@ -533,13 +560,21 @@ impl Step {
         Ok(command)
     }
 
-    fn judge(self, began: Instant, status: io::Result<ExitStatus>) -> Result<(String, f64)> {
+    fn judge(self, began: Instant, status: io::Result<ExitStatus>) -> Result<Outcome> {
         let seconds = began.elapsed().as_secs_f64();
         let status = status.with_context(|| format!("cannot start {self}"))?;
         if !status.success() {
-            bail!("{} failed after {seconds:.1} s ({status})", self.name);
+            let failure = format!("{} failed after {seconds:.1} s ({status})", self.name);
+            if self.is_fatal {
+                bail!(failure);
+            }
+            println!("{}", heading(&failure));
         }
-        Ok((self.name, seconds))
+        Ok(Outcome {
+            name: self.name,
+            seconds,
+            has_passed: status.success(),
+        })
     }
 }
 
@@ -584,6 +619,19 @@ fn a_step_is_skipped_with_the_names_of_its_missing_programs() {
             .map(|step| &step.name)
             .eq(["plain", "complete"])
     );
+}
+
+#[test]
+fn a_failed_step_fails_the_run_at_once_or_at_its_end() {
+    let failing = || step("wrong", "--no-such-flag");
+    assert!(failing().run().is_err());
+    let later = Step {
+        is_fatal: false,
+        ..failing()
+    };
+    let outcome = later.run().expect("the run goes on");
+    let error = check_outcomes([&outcome].into_iter()).expect_err("it has failed");
+    assert_eq!(error.to_string(), "these steps failed: wrong");
 }
 
 #[test]
