@@ -48,7 +48,7 @@ impl World<'_> {
             }
             ExtraFaultKind::LargeState { .. } => self.set_catching_up_goal(),
             ExtraFaultKind::OtherBuild { members, rewrites } => {
-                self.install_build(members, rewrites)
+                self.install_build(members, rewrites);
             }
             ExtraFaultKind::SlowCommands { each } => self.command_time = each,
             ExtraFaultKind::OldDisk => self.copy_voter(index, 1),
@@ -74,7 +74,7 @@ impl World<'_> {
             _ if self.family != Family::Faults => {}
             ExtraFaultKind::Forget { member, loss } => self.forget(member, loss),
             ExtraFaultKind::OtherBuild { members, rewrites } => {
-                self.decide_on_build(members, rewrites)
+                self.decide_on_build(members, rewrites);
             }
             ExtraFaultKind::SlowCommands { .. } => self.command_time = Duration::ZERO,
             ExtraFaultKind::OldDisk => self.revert_follower(index),
