@@ -146,12 +146,11 @@ impl Cluster {
                 return Err(error.into());
             }
         };
-        let request_bytes_max = config.port.request_bytes_max.into();
         let front = Arc::new(Front {
             id,
             view: views,
             kinds,
-            request_bytes_max,
+            request_bytes_max: config.port.request_bytes_max.into(),
         });
         let service: Arc<dyn Service> = front.clone();
         let (stop, stopping) = watch::channel(());
