@@ -133,6 +133,19 @@ pub(super) struct Disks {
 }
 
 impl Disks {
+    /// Returns `false` if no member has told of a lack of space, so that there is no
+    /// [refusal](DiskSpace::refusal). Each command asks, and this is quicker than finding the cause.
+    #[inline]
+    pub(super) fn may_lack_space(&self) -> bool {
+        let lacks = |report: &Report| {
+            report.is_full
+                || report.is_quorum_full
+                || report.memory_room == Some(0)
+                || report.is_voter_memory_full
+        };
+        self.is_full || self.memory_room == Some(0) || self.told.values().any(lacks)
+    }
+
     pub(super) const fn on_proposed(&mut self, weight: u64) {
         self.unwritten.current += weight;
         self.unwritten.weight += weight;

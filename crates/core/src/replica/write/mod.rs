@@ -124,7 +124,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return Err(RequestError::NoRoom);
         }
         let is_command = matches!(call, None | Some(SessionCall::Apply { .. }));
-        if let Some(refusal) = self.disk_space(clock.now).refusal()
+        if self.disks.may_lack_space()
+            && let Some(refusal) = self.disk_space(clock.now).refusal()
             && is_command
             && self.state.machine.adds_data(&command)
         {
