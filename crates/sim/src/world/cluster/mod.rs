@@ -10,6 +10,7 @@
 //! | `reuse.rs` | removed hosts that start again under their ids |
 //! | `restores.rs` | restores, with their faults and invariants |
 //! | `scenes.rs` | events in a cluster that has healed, each with what has to follow |
+//! | `script.rs` | takes the cues of a scene in order |
 //! | `machines.rs`, `stalls.rs`, `stops.rs` | slow and hanging state machines, crash loops, planned stops |
 //! | `probe.rs` | the comparison of the view with real writes |
 //! | `checks.rs`, `goals.rs` | the invariants, and the goals as the simulator sees them |
@@ -25,6 +26,7 @@ mod readers;
 mod restores;
 mod reuse;
 mod scenes;
+mod script;
 mod stalls;
 mod stops;
 mod switches;
@@ -42,7 +44,7 @@ pub(super) use self::copies::Copy;
 pub(super) use self::driver::{Driver, KeeperEvent, is_keepers};
 use self::probe::Probe;
 use self::restores::Restores;
-use self::scenes::Script;
+use self::script::Script;
 use self::switches::Switches;
 use super::engine::LogType;
 use super::host::Slot;

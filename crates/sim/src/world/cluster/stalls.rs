@@ -7,7 +7,7 @@ use quorate_core::{NodeId, Rng};
 
 use super::machines::MachineFault;
 use super::probe::views_of;
-use super::scenes::{Cue, Taken, wait};
+use super::script::{Cue, Taken, wait};
 use crate::Moment;
 use crate::checker::Violation;
 use crate::world::{World, index};

@@ -5,7 +5,7 @@ use quorate_core::{Instant, NodeId, Rng};
 
 use super::machines::MachineFault;
 use super::operator::some_of;
-use super::scenes::{Cue, Taken, wait};
+use super::script::{Cue, Taken, wait};
 use super::stalls::Stall;
 use crate::checker::Violation;
 use crate::plan::cut;
