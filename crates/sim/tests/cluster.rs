@@ -46,6 +46,20 @@ fn a_command_that_hangs_on_all_copies_counts_against_no_host() {
     assert!(report.marks.contains("the copies of a log hung"));
 }
 
+#[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
+fn a_lost_log_in_memory_begins_anew_although_a_copy_has_missed_that_a_move_was_chosen() {
+    let plan = CLUSTER.draw(9_418_254, &quorate_sim::Options::default());
+    assert_eq!(CLUSTER.run(&plan, false).violation, None);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
+fn the_health_names_the_dead_host_that_has_the_backup_of_a_restore() {
+    let plan = CLUSTER.draw(9_419_587, &quorate_sim::Options::default());
+    assert_eq!(CLUSTER.run(&plan, false).violation, None);
+}
+
 #[track_caller]
 fn assert_switches_pass(seed: u64) {
     let plan = SWITCHES.draw(seed, &quorate_sim::Options::default());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::parts::CollectTree;
-use quorate_core::{Instant, NodeId, Position, TypedStateMachine};
+use quorate_core::{Instant, NodeId, Position, Protocol, TypedStateMachine};
 
 use super::Keeper;
 use super::copies::Kept;
@@ -290,16 +290,20 @@ impl Keeper {
             let (members, own) = (&state.configuration, self.id());
             members.votes(own) && (!members.is_joint() || members.outgoing().contains(&own))
         });
-        let is_in_memory = self
-            .catalog
-            .log_of(id)
-            .is_some_and(crate::Log::is_in_memory);
+        let log = self.catalog.log_of(id);
+        let is_in_memory = log.is_some_and(crate::Log::is_in_memory);
         let quorum = state
             .filter(|_| is_in_memory && kept.is_whole)
             .and_then(|it| it.configuration.quorum().ok());
         // A stranded copy cannot lead, and gives no vote to one that lacks its configuration.
-        let last = state.map_or(Position::ZERO, |it| it.status.last);
-        let refuses = |it: &CopyReport| it.stranded_at > Some(last);
+        // Under Multi-Paxos, the entry is not enough: a copy must know that it is chosen.
+        let is_paxos = log.is_some_and(|log| log.policy.protocol == Protocol::Paxos);
+        let known = match state {
+            Some(state) if is_paxos => state.status.configured,
+            Some(state) => state.status.last,
+            None => Position::ZERO,
+        };
+        let refuses = |it: &CopyReport| it.stranded_at > Some(known);
         let helps = |host| {
             !self.heard.is_empty(host, id) && !self.heard.copy(host, id).is_some_and(refuses)
         };

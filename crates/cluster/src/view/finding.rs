@@ -66,6 +66,7 @@ pub enum Cause {
         kind: String,
     },
     Restoring,
+    RestorerSilent(NodeId),
     RestoreUnconfirmed(String),
     NoQuorum {
         needed: usize,

@@ -58,7 +58,10 @@ impl View<'_> {
         let cause = if let Err(why) = self.check_replacement(copy.log, log) {
             Cause::RestoreUnconfirmed(why)
         } else if log.is_restoring {
-            Cause::Restoring
+            match log.restorer() {
+                Some(host) if self.heard.report(host).is_none() => Cause::RestorerSilent(host),
+                _ => Cause::Restoring,
+            }
         } else if log.history.is_none() && self.has_keepers {
             self.founders(log, plan, &[].into())
                 .err()

@@ -158,6 +158,8 @@ table! {
         step: "start or add such hosts";
     Self::Restoring => "restoring",
         "it begins from a backup, and serves once a majority of its hosts has that";
+    Self::RestorerSilent(host) => "restoring", "host {host} has its backup, and is silent",
+        step: "start host {host}, or drop the unfinished log and restore it again";
     Self::RestoreUnconfirmed(advice) => "restoring", "it cannot replace the former log yet",
         step: "{advice}";
     Self::AllSilent { needed, missing } => "no_quorum",

@@ -130,6 +130,10 @@ impl World<'_> {
             {
                 reasons.extend(NO_QUORUM);
             }
+            // A catalog that a dead host keeps at version 1 cannot give a restore up.
+            if log.restorer().as_ref().is_some_and(is_off) {
+                reasons.push("has its backup, and is silent");
+            }
             if !view_says(self, CopyId::new(id, log.birth), &reasons) {
                 return Err(format!(
                     "log {id} {missed}, and the view gives none of the reasons {reasons:?}"
