@@ -89,10 +89,9 @@ fn update_with_empty_member(protocol: &dyn AnyProtocol) {
     let mut has_rewritten = false;
     for seed in seeds() {
         let mut plan = draw(seed, 11);
-        // That member would forget its doubt at a restart, so there are no further kills.
         plan.faults = vec![Planned {
             at: Moment::START,
-            lasts: SECOND * UPDATE + Rng::new(seed).duration(SECOND, SECOND * 4),
+            lasts: SECOND * UPDATE + Rng::new(seed).duration(SECOND, SECOND * 3),
             fault: Fault::Cut(std::array::from_fn(
                 |from| if from == 2 { 0b011 } else { 0b100 },
             )),
@@ -108,6 +107,12 @@ fn update_with_empty_member(protocol: &dyn AnyProtocol) {
                 late_by: SECOND / 3,
                 slow: Duration::ZERO,
             },
+        });
+        // By then it has the old commands, and must remember that they are in doubt.
+        plan.faults.push(Planned {
+            at: second(UPDATE + 4),
+            lasts: Duration::ZERO,
+            fault: Fault::Kill(2),
         });
         plan.network.ordered = false;
         has_rewritten |= update(protocol, plan, ALL, true);

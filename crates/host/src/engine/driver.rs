@@ -78,6 +78,13 @@ pub trait Io {
         apply();
     }
 
+    /// Stores durably that the next start has to [wait](Replica::await_confirmation) for a
+    /// confirmation, too. May block.
+    #[doc(hidden)]
+    fn record_doubt(&mut self) -> std::io::Result<()> {
+        Ok(())
+    }
+
     /// Takes news for links, operators and metrics.
     fn on_update(&mut self, _update: Update) {}
 }

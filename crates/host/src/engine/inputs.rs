@@ -9,7 +9,7 @@ use quorate_core::{
     SessionId, SnapshotMeta, StateMachine, Ticket,
 };
 
-use super::{Driver, Engine, SnapshotTask, Update};
+use super::{Driver, End, Engine, SnapshotTask, Update};
 
 /// Sender of a message, the message, and the facts that came with it.
 pub type Arrival<M> = (NodeId, (ReplicaMessage<M>, SenderInfo));
@@ -198,7 +198,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         accepting: Accepting,
         inputs: &mut Inputs<L::Message, S, D::Request>,
         driver: &mut D,
-    ) {
+    ) -> Result<(), End> {
         if let Some(upto) = inputs.durable.take()
             && self.journal.on_durable(upto)
         {
@@ -208,9 +208,15 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             self.on_notice(clock, notice, driver);
         }
         self.follow_space(clock, driver);
+        let was_unconfirmed = self.replica.is_unconfirmed();
         self.receive(clock, &mut inputs.control);
         if accepting.entries {
             self.receive(clock, &mut inputs.entries);
+        }
+        // The doubt that an empty member shares must be durable before the old commands are.
+        if self.replica.is_unconfirmed() && !was_unconfirmed {
+            let recorded = driver.io().record_doubt();
+            recorded.map_err(|error| End::DoubtUnrecorded(error.to_string()))?;
         }
         if accepting.requests {
             for request in inputs.requests.drain(..) {
@@ -219,6 +225,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
                 }
             }
         }
+        Ok(())
     }
 
     fn receive(&mut self, clock: Clock, arrivals: &mut Vec<Arrival<L::Message>>) {

@@ -95,6 +95,9 @@ pub enum End {
     /// This leader knows of confirmed entries that the disk has lost. Pass that to
     /// [`Admission::on_disproved`](crate::Admission::on_disproved).
     Disproved(NodeId),
+    /// [`Io::record_doubt`] has failed with this message.
+    #[doc(hidden)]
+    DoubtUnrecorded(String),
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
@@ -183,7 +186,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         self.replica.set_crowded(is_crowded);
         self.sharing.on_turn(clock.now);
 
-        self.take_inputs(clock, accepting, inputs, driver);
+        self.take_inputs(clock, accepting, inputs, driver)?;
         self.hold_requests(clock.now, has_requests && is_crowded);
         self.tick_if_due(clock, driver);
         self.follow_pressure(clock.now, driver.io());

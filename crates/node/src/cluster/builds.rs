@@ -22,6 +22,8 @@ const FILE: &str = "builds";
 const FORMAT: Format = Format::new(b"QRTBUILD");
 /// Stands for the names in a file that cannot be read.
 const UNKNOWN: &str = "an unknown build (its file `builds` is damaged)";
+/// Stands for the build that has run the commands which an empty copy gets from others.
+const ANOTHER: &str = "another build";
 /// Number of copies of a host that replace their snapshots at once.
 pub(super) const RENEWALS_MAX: usize = 4;
 /// Pause after a failed attempt at that.
@@ -76,6 +78,13 @@ impl Builds {
             }
         }
         Ok(is_in_doubt)
+    }
+
+    /// Records that this copy, which is empty, is about to get commands of another build. Blocks.
+    pub(super) fn record_doubt(&self) -> io::Result<()> {
+        FORMAT.write(&self.file, &vec![ANOTHER], &[])?;
+        *lock(&self.former) = vec![ANOTHER.into()];
+        Ok(())
     }
 
     /// Names the builds in the record of the copy, if they matter.
@@ -143,6 +152,9 @@ mod tests {
         assert_eq!(["a", "b"].map(doubts_replay), [true, true]);
         with("b").forget_former().unwrap();
         assert_eq!(["a", "b", "c"].map(doubts_replay), [true, false, false]);
+        with("b").forget_former().unwrap();
+        with("b").record_doubt().unwrap();
+        assert_eq!(["b", "c"].map(doubts_replay), [true, false]);
         std::fs::write(dir.path().join(FILE), "x").unwrap();
         assert!(doubts_replay("b"));
     }

@@ -151,6 +151,10 @@ impl Machines<AnyMachine> for Factory {
             .map_or(Ok(false), |builds| builds.on_start(replays))
     }
 
+    fn record_doubt(&self) -> io::Result<()> {
+        self.builds.as_deref().map_or(Ok(()), Builds::record_doubt)
+    }
+
     fn keep(&self, KeptState { machine, note }: KeptState<AnyMachine>) {
         if let (
             Constructors::OnDisk {

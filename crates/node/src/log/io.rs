@@ -10,7 +10,7 @@ use quorate_core::{
 };
 use quorate_host::engine::{Accepting, Counters, End, Io, Outgoing, Update};
 use quorate_host::{Pressure, Standing};
-use quorate_journal::JournalRecord;
+use quorate_journal::{JournalError, JournalRecord};
 use quorate_transport::{Frame, Lane};
 use tokio::task::block_in_place;
 
@@ -26,7 +26,7 @@ use crate::runtime::clock::Clocks;
 use crate::runtime::heartbeats::{Heartbeats, has_other_threads};
 use crate::runtime::memory::{Part, Share};
 
-/// Side of an engine that depends on none of its types. Only an inline sync blocks here.
+/// Side of an engine that depends on none of its types. Only inline syncs block here.
 pub(crate) struct LogIo {
     pub(crate) identity: RunIdentity,
     pub(crate) clocks: Clocks,
@@ -41,6 +41,7 @@ pub(crate) struct LogIo {
     pub(crate) memory: Option<Arc<Share>>,
     /// Command that the state machine could not apply.
     pub(crate) halted: HaltedAt,
+    pub(crate) record_doubt: Box<dyn Fn() -> std::io::Result<()> + Send + Sync>,
     pub(crate) stages: Stages,
     /// Operators' requests without an outcome.
     pub(crate) orders: Orders,
@@ -156,6 +157,10 @@ impl Io for LogIo {
         self.heartbeats.end();
     }
 
+    fn record_doubt(&mut self) -> std::io::Result<()> {
+        (self.record_doubt)()
+    }
+
     fn on_update(&mut self, update: Update) {
         match update {
             Update::Configured(configuration) => self.members.on_configured(configuration),
@@ -234,6 +239,9 @@ impl LogIo {
                 self.verifier.0.on_disproved(by);
                 StopReason::Wiped { by }
             }
+            End::DoubtUnrecorded(ref why) => StopReason::Journal(JournalError::Config(format!(
+                "cannot record that another build has run its commands: {why}"
+            ))),
             _ => StopReason::Aborted,
         }
     }

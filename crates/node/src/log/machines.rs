@@ -21,6 +21,11 @@ pub(crate) trait Machines<S>: Send + Sync {
         Ok(false)
     }
 
+    /// Lets later starts need a confirmation, too.
+    fn record_doubt(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     fn keep(&self, _: KeptState<S>) {}
 
     /// Removes the machine that it has kept. Deletes what is left of all others.

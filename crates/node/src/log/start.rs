@@ -167,6 +167,7 @@ impl<S: StateMachine> Log<S> {
         members: Members,
         verifier: CloseOnDrop,
     ) -> LogIo {
+        let machines = Arc::clone(&self.program.machines);
         LogIo {
             identity,
             clocks: self.parts.clocks,
@@ -177,6 +178,7 @@ impl<S: StateMachine> Log<S> {
             verifier,
             memory: self.parts.share(),
             halted: self.halted.clone(),
+            record_doubt: Box::new(move || machines.record_doubt()),
             stages: Stages::new(Arc::clone(&self.times)),
             orders: Orders::default(),
             frames: Vec::new(),

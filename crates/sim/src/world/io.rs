@@ -145,6 +145,8 @@ pub(super) struct TurnIo<'a> {
     pub(super) applies: bool,
     /// Time that applying one command takes.
     pub(super) command_time: Duration,
+    /// Stands for the file that lets each start wait for a confirmation.
+    pub(super) needs_confirmation: &'a mut bool,
 }
 
 impl TurnIo<'_> {
@@ -208,6 +210,11 @@ impl Io for TurnIo<'_> {
             let place = self.process.append(self.stream, record);
             self.outputs.push(Output::Placed(place));
         }
+    }
+
+    fn record_doubt(&mut self) -> std::io::Result<()> {
+        *self.needs_confirmation = true;
+        Ok(())
     }
 
     fn sync_inline(&mut self, records: &mut Vec<JournalRecord>, limit: Duration) -> Option<Mark> {

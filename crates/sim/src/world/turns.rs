@@ -117,6 +117,7 @@ impl World<'_> {
             has_applied: false,
             applies: slot.copy.machine.applies(self.now),
             command_time: self.command_time,
+            needs_confirmation: &mut slot.build.needs_confirmation,
         });
         (slot.ran, running.state) = (self.now, running.engine.state());
         let has_commands = running.state.applied < running.state.committed()
