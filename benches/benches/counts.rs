@@ -227,12 +227,12 @@ fn recorded(instructions: u64, allocations: u64) -> LibraryBenchmarkConfig {
 }
 
 #[library_benchmark]
-#[bench::raft_alone(args = (Members::new(Raft), 1), config = recorded(72_758, 40))]
-#[bench::raft_batch(args = (Members::new(Raft), 64), config = recorded(193_100, 41))]
-#[bench::paxos_alone(args = (Members::new(Paxos), 1), config = recorded(78_320, 41))]
-#[bench::paxos_batch(args = (Members::new(Paxos), 64), config = recorded(200_874, 44))]
-#[bench::primary_alone(args = (Members::new(PrimaryBackup), 1), config = recorded(75_583, 40))]
-#[bench::primary_batch(args = (Members::new(PrimaryBackup), 64), config = recorded(197_089, 45))]
+#[bench::raft_alone(args = (Members::new(Raft), 1), config = recorded(72_796, 40))]
+#[bench::raft_batch(args = (Members::new(Raft), 64), config = recorded(194_163, 41))]
+#[bench::paxos_alone(args = (Members::new(Paxos), 1), config = recorded(78_357, 41))]
+#[bench::paxos_batch(args = (Members::new(Paxos), 64), config = recorded(201_939, 44))]
+#[bench::primary_alone(args = (Members::new(PrimaryBackup), 1), config = recorded(75_621, 40))]
+#[bench::primary_batch(args = (Members::new(PrimaryBackup), 64), config = recorded(198_153, 45))]
 fn commits(mut members: Members, commands: u64) -> Members {
     for _ in 0..COMMITS {
         members.commit(commands);
