@@ -226,7 +226,8 @@ impl Cluster {
             .await
         {
             Ok(_) | Err(ClientError::Request(RequestError::Session(_))) => Ok(members),
-            Err(ClientError::TimedOut) => Err(self.timed_out(Some(name)).await),
+            // The log exists, so this error must not say that the call had no effect.
+            Err(error) if error.is_retryable() => Err(self.timed_out(Some(name)).await),
             Err(error) => Err(error.into()),
         }
     }
