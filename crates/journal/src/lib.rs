@@ -115,6 +115,8 @@ pub use snapshot::{
 };
 pub use survey::DiscardedTail;
 pub use surviving::{DamagedJournal, surviving_records};
+#[doc(hidden)]
+pub use thread::JournalSteps;
 pub use thread::{JournalEvent, JournalThread};
 
 // The example in the README runs as a doctest.

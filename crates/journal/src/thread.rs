@@ -3,16 +3,19 @@
 //! The thread takes all queued records, writes them with one call and syncs them with another. While it is idle,
 //! callers may do the same on their own thread and save the wake-ups.
 
+mod steps;
 mod worker;
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
 use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
 use quorate_core::Mark;
 
+pub use self::steps::JournalSteps;
 use self::worker::{InlineCommit, SharedJournal, Worker};
 use crate::error::At;
 use crate::{Disk, Journal, JournalError, JournalRecord, NeededRecords, SpareSegment};
@@ -35,7 +38,21 @@ pub enum JournalEvent {
 pub struct JournalThread {
     shared: Arc<Shared>,
     shared_journal: Arc<Mutex<dyn InlineCommit + Send>>,
-    thread: Option<JoinHandle<Result<Mark, JournalError>>>,
+    runner: Option<Runner>,
+}
+
+enum Runner {
+    Thread(JoinHandle<Result<Mark, JournalError>>),
+    Steps(JournalSteps),
+}
+
+impl Runner {
+    fn join(self) -> std::thread::Result<Result<Mark, JournalError>> {
+        match self {
+            Self::Thread(thread) => thread.join(),
+            Self::Steps(steps) => Ok(steps.finish()),
+        }
+    }
 }
 
 struct Shared {
@@ -45,6 +62,8 @@ struct Shared {
     bytes: AtomicU64,
     /// Duration of the last sync, in microseconds.
     sync_us: AtomicU64,
+    /// `false` if a simulation tells that duration.
+    measures_syncs: bool,
     has_reserve: AtomicBool,
     /// Size of the spare segment, or zero while the disk is full.
     spare_bytes: AtomicU64,
@@ -58,6 +77,8 @@ struct Queue {
     failed: Option<JournalError>,
     /// Set while the thread waits and must be woken.
     waiting: bool,
+    /// Waits in place of the thread, in a simulation.
+    task: Option<Waker>,
 }
 
 impl Queue {
@@ -81,8 +102,12 @@ impl Shared {
         let mut queue = self.lock();
         change(&mut queue);
         if std::mem::take(&mut queue.waiting) {
+            let task = queue.task.take();
             drop(queue);
-            self.wake.notify_one();
+            match task {
+                Some(task) => task.wake(),
+                None => self.wake.notify_one(),
+            }
         }
     }
 
@@ -110,8 +135,10 @@ impl Shared {
     }
 
     fn note_sync(&self, begun: Instant) {
-        let took = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
-        self.sync_us.store(took, Ordering::Relaxed);
+        if self.measures_syncs {
+            let took = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
+            self.sync_us.store(took, Ordering::Relaxed);
+        }
     }
 }
 
@@ -121,19 +148,47 @@ impl JournalThread {
     /// # Errors
     /// [`JournalError::Io`] if no thread can be started, or the disk fails.
     pub fn spawn<D>(
-        mut journal: Journal<D>,
+        journal: Journal<D>,
         notify: impl FnMut(JournalEvent) + Send + 'static,
     ) -> Result<Self, JournalError>
     where
         D: Disk + Send + 'static,
         D::File: Send,
     {
+        let (mut this, worker) = Self::new(journal, notify, true)?;
+        let thread = Builder::new()
+            .name("journal".to_owned())
+            .spawn(move || worker.run());
+        this.runner = Some(Runner::Thread(
+            thread.at("start the thread of", "the journal")?,
+        ));
+        Ok(this)
+    }
+
+    /// Does the same without a thread. The caller takes its steps.
+    #[doc(hidden)]
+    pub fn in_steps<D: Disk<File: Send> + Send + 'static>(
+        journal: Journal<D>,
+        notify: impl FnMut(JournalEvent) + Send + 'static,
+    ) -> Result<(Self, JournalSteps), JournalError> {
+        let (mut this, worker) = Self::new(journal, notify, false)?;
+        let steps = JournalSteps::new(Arc::clone(&this.shared), Box::new(worker));
+        this.runner = Some(Runner::Steps(steps.clone()));
+        Ok((this, steps))
+    }
+
+    fn new<D: Disk<File: Send> + Send + 'static, F>(
+        mut journal: Journal<D>,
+        notify: F,
+        measures_syncs: bool,
+    ) -> Result<(Self, Worker<D, F>), JournalError> {
         journal.allocate_spare()?;
         let shared = Arc::new(Shared {
             queue: Mutex::default(),
             wake: Condvar::new(),
             bytes: AtomicU64::new(0),
             sync_us: AtomicU64::new(0),
+            measures_syncs,
             has_reserve: AtomicBool::new(journal.has_reserve()),
             spare_bytes: AtomicU64::new(journal.spare_bytes().unwrap_or_default()),
         });
@@ -148,15 +203,15 @@ impl JournalThread {
             room: true,
             unsynced: 0,
             reclaim: None,
+            begun: None,
+            taken: Vec::new(),
         };
-        let thread = Builder::new()
-            .name("journal".to_owned())
-            .spawn(move || worker.run());
-        Ok(Self {
+        let this = Self {
             shared,
             shared_journal,
-            thread: Some(thread.at("start the thread of", "the journal")?),
-        })
+            runner: None,
+        };
+        Ok((this, worker))
     }
 
     /// Queues records, whose sequence numbers must continue those before. [`JournalEvent::Durable`] reports their
@@ -289,7 +344,7 @@ impl JournalThread {
     pub fn stop(mut self) -> Result<Mark, JournalError> {
         self.shared.change(|queue| queue.stopping = true);
         let thread = self
-            .thread
+            .runner
             .take()
             .expect("the thread is taken only here and in drop");
         match thread.join() {
@@ -302,7 +357,7 @@ impl JournalThread {
 impl Drop for JournalThread {
     fn drop(&mut self) {
         self.shared.change(|queue| queue.stopping = true);
-        if let Some(thread) = self.thread.take() {
+        if let Some(thread) = self.runner.take() {
             // An event has reported the result.
             drop(thread.join());
         }

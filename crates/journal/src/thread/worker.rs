@@ -76,41 +76,82 @@ pub(super) struct Worker<D: Disk, F> {
     pub(super) unsynced: u64,
     /// Reclaim that waits for space on the disk.
     pub(super) reclaim: Option<Mark>,
+    /// Work of the step that has begun.
+    pub(super) begun: Option<Work>,
+    /// Records of that step. It keeps its capacity.
+    pub(super) taken: Vec<JournalRecord>,
 }
 
 /// Work taken from the queue, besides its records.
 #[derive(Clone, Copy)]
-struct Work {
+pub(super) struct Work {
     reclaim: Option<Mark>,
     stopping: bool,
 }
 
+/// A [`Worker`] without its types.
+pub(super) trait Step {
+    /// Returns the time for which there is nothing to do, unless the queue changes.
+    fn begin_pause(&self) -> Duration;
+
+    /// Takes the work of the next step from the queue, unless that was done.
+    fn begin_step(&mut self);
+
+    /// Does that work. Returns the outcome if the journal has ended.
+    fn step(&mut self) -> Option<Result<Mark, JournalError>>;
+}
+
+impl<D: Disk, F: FnMut(JournalEvent)> Step for Worker<D, F> {
+    fn begin_pause(&self) -> Duration {
+        let (room, is_held) = self
+            .shared_journal
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .state();
+        let mut queue = self.shared.lock();
+        // A spare segment that is not finished is work, too.
+        queue.waiting = self.begun.is_none() && queue.is_empty() && room != SpareSegment::Making;
+        if !queue.waiting {
+            Duration::ZERO
+        } else if room == SpareSegment::Full || is_held || self.reclaim.is_some() {
+            RETRY
+        } else {
+            Duration::MAX
+        }
+    }
+
+    fn begin_step(&mut self) {
+        self.begun
+            .get_or_insert_with(|| self.shared.take(&mut self.taken));
+    }
+
+    fn step(&mut self) -> Option<Result<Mark, JournalError>> {
+        self.begin_step();
+        let work = self.begun.take()?;
+        let shared_journal = Arc::clone(&self.shared_journal);
+        let mut locked = shared_journal
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        locked.held.extend(self.taken.drain(..));
+        let done = match self.turn(&mut locked, work) {
+            Ok(()) if work.stopping => locked.finish(),
+            Ok(()) => return None,
+            Err(error) => Err(error),
+        };
+        let journal = locked.journal.take().expect("it is taken only here");
+        drop(locked);
+        let closed = done.and_then(|()| journal.close());
+        Some(closed.map_err(|error| self.shared.fail(error, &mut self.notify)))
+    }
+}
+
 impl<D: Disk, F: FnMut(JournalEvent)> Worker<D, F> {
     pub(super) fn run(mut self) -> Result<Mark, JournalError> {
-        let shared_journal = Arc::clone(&self.shared_journal);
-        let shared_journal = || {
-            shared_journal
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-        };
-        let mut taken = Vec::new();
         loop {
-            let (room, held) = shared_journal().state();
-            let work = self
-                .shared
-                .take(room, held || self.reclaim.is_some(), &mut taken);
-            let stopping = work.stopping;
-            let mut locked = shared_journal();
-            locked.held.extend(taken.drain(..));
-            let done = match self.turn(&mut locked, work) {
-                Ok(()) if stopping => locked.finish(),
-                Ok(()) => continue,
-                Err(error) => Err(error),
-            };
-            let journal = locked.journal.take().expect("it is taken only here");
-            drop(locked);
-            let closed = done.and_then(|()| journal.close());
-            return closed.map_err(|error| self.shared.fail(error, &mut self.notify));
+            self.shared.wait(self.begin_pause());
+            if let Some(outcome) = self.step() {
+                return outcome;
+            }
         }
     }
 
@@ -195,27 +236,20 @@ impl<D: Disk> SharedJournal<D> {
 }
 
 impl Shared {
-    /// Takes all queued work, and swaps the records with the empty `entries`. Waits if there is nothing to do.
-    fn take(&self, room: SpareSegment, held: bool, entries: &mut Vec<JournalRecord>) -> Work {
-        let mut queue = self.lock();
-        if queue.is_empty() {
-            let asleep = |queue: &mut Queue| queue.waiting;
-            match room {
-                // The spare segment is not finished, so there is no need to wait.
-                SpareSegment::Making => {}
-                SpareSegment::Ready if !held => {
-                    queue.waiting = true;
-                    let woken = self.wake.wait_while(queue, asleep);
-                    queue = woken.unwrap_or_else(PoisonError::into_inner);
-                }
-                SpareSegment::Ready | SpareSegment::Full => {
-                    queue.waiting = true;
-                    let woken = self.wake.wait_timeout_while(queue, RETRY, asleep);
-                    queue = woken.unwrap_or_else(PoisonError::into_inner).0;
-                    queue.waiting = false;
-                }
-            }
+    /// Blocks until the queue changes, or `pause` has passed.
+    fn wait(&self, pause: Duration) {
+        let asleep = |queue: &mut Queue| queue.waiting;
+        match pause {
+            Duration::ZERO => {}
+            Duration::MAX => drop(self.wake.wait_while(self.lock(), asleep)),
+            _ => drop(self.wake.wait_timeout_while(self.lock(), pause, asleep)),
         }
+    }
+
+    /// Takes all queued work, and swaps the records with the empty `entries`.
+    fn take(&self, entries: &mut Vec<JournalRecord>) -> Work {
+        let mut queue = self.lock();
+        queue.waiting = false;
         std::mem::swap(&mut queue.entries, entries);
         Work {
             reclaim: queue.reclaim.take(),
