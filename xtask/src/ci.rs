@@ -17,6 +17,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::needs::{self, Need};
 use crate::process;
+use crate::run::{SEEDED_BUILD, SEEDED_FLAGS};
 use crate::workspace::{cargo, command, root, target};
 
 /// A command that has to succeed.
@@ -98,6 +99,8 @@ const SWITCHES: u64 = 200;
 const FRESH_SWITCHES: u64 = 100;
 /// Shards, on seeds that reach every rare state.
 const SHARD_SEEDS: u64 = 150;
+/// Seeds of the real runtime: as many that stay, and that are new.
+const RUNTIME_SEEDS: u64 = 60;
 /// Logs that also run with short lists, and the number of seeds for each.
 const SHORT_LISTS: ([&str; 5], u64) = (["raft", "paxos", "primary-backup", "hosts", "cluster"], 50);
 /// First of the seeds that all lose directories, and the number of new ones for each log.
@@ -120,6 +123,7 @@ pub(crate) fn fixed_seeds() -> String {
         ("cluster", CLUSTERS),
         ("switches", SWITCHES),
         ("shards", SHARD_SEEDS),
+        ("runtime", RUNTIME_SEEDS),
     ];
     let usual = SIMULATED.iter().map(|it| (it.0, it.1)).chain(others);
     let usual = usual.map(|(log, seeds)| format!("{log}={seeds}"));
@@ -221,7 +225,24 @@ fn simulations(seed: u32) -> Vec<Step> {
     steps
         .chain(others.map(|(name, line)| step(name, line)))
         .chain(fresh.map(|(name, line)| step(name, &line).fresh()))
+        .chain(runtime_simulations(seed))
         .collect()
+}
+
+/// The real `Cluster`, its clients and some programs, from seeds.
+fn runtime_simulations(seed: u32) -> [Step; 4] {
+    let fixed = format!("xtask sim --log runtime --seeds {RUNTIME_SEEDS}");
+    let twice = "xtask sim --log runtime --seeds 8 --twice";
+    [
+        step("simulation of the runtime", &fixed),
+        step("simulation of the runtime, twice", twice),
+        step("simulated programs", &format!("test {SEEDED_BUILD}")).env("RUSTFLAGS", SEEDED_FLAGS),
+        step(
+            "simulation of the runtime, fresh",
+            &format!("{fixed} --from {seed}"),
+        )
+        .fresh(),
+    ]
 }
 
 /// Checks that use one processor. After the simulations, they would leave the others idle.

@@ -8,6 +8,12 @@ use anyhow::{Context, Result};
 use crate::process;
 use crate::workspace::{cargo, command, root};
 
+/// Selects the simulation of the runtime. It has a directory of its own, because its flags change every crate.
+pub(crate) const SEEDED_BUILD: &str =
+    "--release --package quorate-runtime-sim --target-dir target/seeded";
+/// Only with these flags does tokio take a seed.
+pub(crate) const SEEDED_FLAGS: &str = "--cfg tokio_unstable";
+
 /// Runs an example of the simulator's crate, optimised. Returns `true` if it succeeded.
 pub(crate) fn example(name: &str, arguments: &[OsString]) -> Result<bool> {
     let mut command = cargo();
@@ -20,14 +26,22 @@ pub(crate) fn example(name: &str, arguments: &[OsString]) -> Result<bool> {
 
 /// Runs the simulator that has the log which the arguments name, optimised. Returns `true` if it succeeded.
 pub(crate) fn sim(arguments: &[OsString]) -> Result<bool> {
-    if !(arguments.iter()).any(|word| word == "shards" || word == "--log=shards") {
+    let names = |log: &str| {
+        let flag = format!("--log={log}");
+        arguments.iter().any(|word| word == log || *word == *flag)
+    };
+    let mut command = cargo();
+    command.args(["run", "--quiet"]);
+    if names("runtime") {
+        command
+            .args(SEEDED_BUILD.split(' '))
+            .env("RUSTFLAGS", SEEDED_FLAGS);
+    } else if names("shards") {
+        command.args(["--release", "--package", "quorate-shard-sim"]);
+    } else {
         return example("sim", arguments);
     }
-    let mut command = cargo();
-    command
-        .args(["run", "--release", "--quiet"])
-        .args(["--package", "quorate-shard-sim", "--"])
-        .args(arguments);
+    command.arg("--").args(arguments);
     succeeds(command)
 }
 

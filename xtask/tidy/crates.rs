@@ -25,6 +25,7 @@ const TOOLS: Names = &[
     "quorate-lab",
     "quorate-load",
     "quorate-netsim",
+    "quorate-runtime-sim",
     "quorate-shard-sim",
     "quorate-switch",
     "quorate-test-kit",
@@ -80,7 +81,7 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
             &[],
         ),
         // They use only what any other program has.
-        "quorate-tutorial" | "quorate-sqlite" => (&["quorate"], &[]),
+        "quorate-tutorial" | "quorate-sqlite" | "quorate-runtime-sim" => (&["quorate"], &[]),
         "quorate" | "quorate-kv" | "quorate-benches" => return None,
         // Core, handoff, and every crate without a rule.
         _ => (&[], &[]),

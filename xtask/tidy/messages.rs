@@ -10,6 +10,8 @@ const LIBRARIES: [&str; 10] = [
     "core", "host", "journal", "node", "paxos", "primary-backup", "raft", "replication", "switch", "transport",
 ];
 const TRANSLATIONS: &str = "crates/kv/src/config/flags.rs";
+/// Flags of the compiler and of cargo, which the command that repeats a simulation has.
+const BUILD_FLAGS: [&str; 2] = ["--cfg", "--release"];
 
 /// Returns every word of the server in a library, and every translation that matches nothing.
 pub(crate) fn check_flags(workspace: &Workspace) -> Result<Vec<String>> {
@@ -18,7 +20,7 @@ pub(crate) fn check_flags(workspace: &Workspace) -> Result<Vec<String>> {
     let files = workspace.files_with("rs");
     for file in files.filter(|file| folders.iter().any(|folder| file.starts_with(folder))) {
         let code = code(&workspace.read(file)?);
-        let words = server_words(&code);
+        let words = server_words(&code).filter(|word| !BUILD_FLAGS.contains(word));
         broken.extend(words.map(|word| format!("{}: {word}: see {TRANSLATIONS}", file.display())));
         all.push_str(&code);
     }

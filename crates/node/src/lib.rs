@@ -93,6 +93,8 @@
 //! # }
 //! ```
 #![forbid(unsafe_code)]
+// `clippy.toml` lists the ways around the seams of the simulation.
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 mod builder;
 #[cfg(feature = "policy")]
@@ -117,6 +119,8 @@ mod readiness;
 mod remote;
 mod repair;
 mod runtime;
+#[cfg(feature = "simulation")]
+pub mod simulation;
 
 pub use builder::NodeBuilder;
 #[cfg(feature = "policy")]
@@ -164,4 +168,4 @@ pub use remote::{
 pub use repair::repair;
 pub use runtime::file_check::FileCheck;
 #[doc(hidden)]
-pub use runtime::tasks;
+pub use runtime::{system::random, tasks};

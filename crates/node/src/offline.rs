@@ -4,7 +4,6 @@
 
 mod logs;
 
-use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
@@ -17,9 +16,8 @@ use quorate_core::{
 };
 use quorate_host::StoredHistory;
 use quorate_journal::{
-    CHUNK_BYTES, Disk, FileDisk, Identity, Inspection, Journal, JournalConfig, JournalError,
-    JournalRecord, Row, SegmentItem, SetAside, SnapshotStore, inspect_remains, read_payload,
-    recorded_founders,
+    CHUNK_BYTES, Disk, Identity, Inspection, Journal, JournalConfig, JournalError, JournalRecord,
+    Row, SegmentItem, SetAside, SnapshotStore, inspect_remains, read_payload, recorded_founders,
 };
 
 pub use self::logs::StoppedLogs;
@@ -27,6 +25,7 @@ use crate::error::StartError;
 use crate::log::snapshot_loading;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::clock::unix_time;
+use crate::runtime::files;
 use crate::runtime::system::random;
 
 /// Bytes of entries that are applied at once.
@@ -85,7 +84,7 @@ pub fn read_stopped_member<L: ReplicatedLog, S: StateMachine>(
     empty: impl FnOnce() -> S,
     upto: Position,
 ) -> Result<StoppedMember<S>, StartError> {
-    let disk = AnyDisk::new(FileDisk::read_only(dir));
+    let disk = files::read_directory(dir);
     read_directory::<L, S>(dir, &disk, log, base, Box::new(empty), upto)
 }
 
@@ -100,7 +99,7 @@ pub fn read_set_aside<L: ReplicatedLog, S: StateMachine>(
     log: L::Config,
     empty: impl FnOnce() -> S,
 ) -> Result<Option<StoppedMember<S>>, StartError> {
-    let found = SetAside::open(FileDisk::read_only(dir));
+    let found = SetAside::open(files::read_directory(dir));
     let Some(disk) = found.map_err(|error| failed("list", dir, &error))? else {
         return Ok(None);
     };
@@ -411,7 +410,7 @@ fn create(
         return refuse(error.to_string());
     }
     // Its lock keeps a member from starting here meanwhile.
-    let target = FileDisk::open(dir)?;
+    let target = files::open_directory(dir)?;
     let names = target.list().map_err(|error| failed("list", dir, &error))?;
     if names
         .iter()
@@ -421,7 +420,7 @@ fn create(
     }
     let part = dir.join(UNFINISHED);
     clear(&part)?;
-    let disk = AnyDisk::new(FileDisk::open(&part)?);
+    let disk = files::open_directory(&part)?;
     let identity = Identity {
         cluster,
         member: id,
@@ -443,41 +442,26 @@ fn create(
     })?;
     journal.close()?;
     drop(store);
-    move_up(&target).map_err(|error| failed("rename", &part, &error))?;
+    move_up(&target, dir).map_err(|error| failed("rename", &part, &error))?;
     clear(&part)
 }
 
 /// Moves the finished files into the directory. The head goes last: without it, a start refuses the others.
-fn move_up(target: &FileDisk) -> std::io::Result<()> {
-    let dir = target.dir();
-    let mut names = FileDisk::read_only(dir.join(UNFINISHED)).list()?;
+fn move_up(target: &AnyDisk, dir: &Path) -> std::io::Result<()> {
+    let mut names = files::read_directory(&dir.join(UNFINISHED)).list()?;
     names.order_by_key(|name| name == "head");
     for name in names {
         target.sync_dir()?;
         target.rename(&format!("{UNFINISHED}/{name}"), &name)?;
     }
-    // On Windows, the files have inherited the rights of the directory.
     #[cfg(unix)]
-    for file in fs::read_dir(dir)? {
-        use std::os::unix::fs::{MetadataExt, lchown};
-
-        let (file, owner) = (file?, fs::metadata(dir)?);
-        // Only root may do this. Anybody else will run the member as the same user.
-        if file.file_type()?.is_file() {
-            let _ = lchown(file.path(), Some(owner.uid()), Some(owner.gid()));
-        }
-    }
+    files::inherit_owner(dir)?;
     target.sync_dir()
 }
 
 /// Removes what an interrupted attempt has left.
 fn clear(part: &Path) -> Result<(), StartError> {
-    match fs::remove_dir_all(part) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(failed("remove", part, &error))
-        }
-        _ => Ok(()),
-    }
+    files::remove_directory(part).map_err(|error| failed("remove", part, &error))
 }
 
 fn failed(action: &'static str, path: &Path, error: &std::io::Error) -> StartError {

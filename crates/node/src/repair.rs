@@ -1,11 +1,12 @@
 //! Repair of a member whose data is damaged or lost.
 
 use quorate_host::Failure;
-use quorate_journal::{FileDisk, JournalError, Keep, MemDisk};
+use quorate_journal::{JournalError, Keep, MemDisk};
 
 use crate::config::NodeConfig;
 use crate::error::{StartError, StopReason};
 use crate::runtime::any_disk::AnyDisk;
+use crate::runtime::files;
 use crate::runtime::system::environment;
 
 /// Prepares the directory of a stopped member that has lost confirmed data, so that its next start gets it back from the other members.
@@ -26,7 +27,7 @@ use crate::runtime::system::environment;
 pub fn repair(config: &NodeConfig, keep: Keep) -> Result<usize, JournalError> {
     let (settings, environment) = (config.settings(), environment());
     let disk = if config.is_persistent() {
-        AnyDisk::new(FileDisk::open(&config.data_dir)?)
+        files::open_directory(&config.data_dir)?
     } else {
         AnyDisk::new(MemDisk::new())
     };

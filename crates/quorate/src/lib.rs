@@ -47,6 +47,7 @@
 //! | run logs in a program | `node` | `node` | `quorate-node` |
 //! | choose their protocols at run time, or let a `Cluster` place them | `node` | `policy` | `quorate-node` |
 //! | read the catalog of a cluster | `cluster` | `policy` | `quorate-cluster` |
+//! | test your program under faults, from a seed | `simulation` | `simulation` | `quorate-node` |
 //! | serve its metrics to Prometheus | `node` | `metrics` | `quorate-node` |
 //! | use the journal and snapshots alone | `journal` | `node` | `quorate-journal` |
 //! | use the links between members alone | `transport` | `node` | `quorate-transport` |
@@ -67,6 +68,8 @@ pub use quorate_journal as journal;
 pub use quorate_kv as kv;
 #[cfg(feature = "node")]
 pub use quorate_node as node;
+#[cfg(feature = "simulation")]
+pub use quorate_node::simulation;
 #[cfg(feature = "paxos")]
 pub use quorate_paxos as paxos;
 #[cfg(feature = "primary-backup")]

@@ -35,7 +35,7 @@ struct Arguments {
     /// Run only this seed. Short for `--from SEED --seeds 1`.
     #[arg(long)]
     seed: Option<u64>,
-    /// Protocol to run, or several of them, separated by commas. For shards, see `cargo xtask sim --log shards --help`.
+    /// Protocol to run, or several of them, separated by commas. `--log shards` and `--log runtime` each have their own `--help`.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "raft")]
     log: Vec<Log>,
     /// Number of voters. Default: drawn for each seed.

@@ -1,6 +1,5 @@
 //! Transactions that read, decide and write, without anything that stays open on a host.
 
-use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -132,5 +131,5 @@ fn pause(last_attempt: Duration, attempts: u32) -> Duration {
     let longest = last_attempt
         .saturating_mul(attempts * attempts)
         .min(PAUSE_MAX);
-    longest / 256 * u32::from(RandomState::new().hash_one(attempts) as u8)
+    longest / 256 * u32::from(quorate::node::random() as u8)
 }

@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::active_connections::Activation;
+use crate::blocking::spawn_blocking;
 use crate::credentials::{self, Trust};
 use crate::error::{HandshakeError, LinkError, Refusal};
 use crate::events::TransportEvent;

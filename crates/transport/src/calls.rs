@@ -1,14 +1,16 @@
 //! Both ends of the [channels](channel) on which clients call hosts, and hosts call each other.
 
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use tokio::io::join;
+use tokio::net::TcpListener;
 
 use crate::BoxFuture;
 use crate::channel::{ChannelReader, ChannelWriter, channel};
 use crate::names::Resolver;
-use crate::network::Network;
+use crate::network::{Listener, Network};
 use crate::port::MARK_CALLS;
 use crate::wire::{Wire, send};
 
@@ -80,7 +82,34 @@ impl ChannelDialler {
     }
 }
 
-/// Connection on which another host calls, before any check of that host.
+/// Port on which clients call.
+pub struct ClientListener(Listener);
+
+impl ClientListener {
+    /// Listens at `address`. Returns the port, too.
+    pub async fn bind(address: &str) -> io::Result<(u16, Self)> {
+        let listener = Network::Sockets.listen(address).await?;
+        let socket: SocketAddr = listener.address()?.parse().map_err(io::Error::other)?;
+        Ok((socket.port(), Self(listener)))
+    }
+
+    /// Waits for the next client.
+    pub async fn accept(&mut self) -> io::Result<IncomingCall> {
+        Ok(IncomingCall {
+            wire: self.0.accept().await?,
+            #[cfg(feature = "tls")]
+            network: Network::Sockets,
+        })
+    }
+}
+
+impl From<TcpListener> for ClientListener {
+    fn from(listener: TcpListener) -> Self {
+        Self(Listener::Tcp(listener))
+    }
+}
+
+/// Connection on which a client or another host calls, before any check of the caller.
 pub struct IncomingCall {
     pub(crate) wire: Wire,
     #[cfg(feature = "tls")]
@@ -88,6 +117,22 @@ pub struct IncomingCall {
 }
 
 impl IncomingCall {
+    /// Returns the address of the caller.
+    pub fn caller(&self) -> &str {
+        &self.wire.remote
+    }
+
+    /// Returns the channel of a client, encrypted with `tls`.
+    #[cfg(feature = "tls")]
+    pub async fn open_with(
+        self,
+        tls: &crate::ServerTls,
+        bytes_max: u32,
+    ) -> io::Result<(ChannelReader, ChannelWriter)> {
+        let stream = tls.accept(join(self.wire.read, self.wire.write)).await?;
+        Ok(channel(stream, bytes_max))
+    }
+
     /// Checks the certificate of the caller as that of a member, and returns the channel.
     ///
     /// # Errors

@@ -13,9 +13,9 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use quorate_core::{Incarnation, Life, NodeId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
-use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
+use crate::blocking::spawn_blocking;
 use crate::error::{HandshakeError, Refusal};
 use crate::frame::Lane;
 use crate::handshake::{Hello, hear_answer, refuse, welcome};

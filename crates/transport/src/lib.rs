@@ -60,10 +60,13 @@
 //!
 //! `docs/transport.md` describes the handshake and the frames byte by byte.
 #![forbid(unsafe_code)]
+// `clippy.toml` lists the ways around the seams of the simulation.
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 mod accept;
 mod active_connections;
 mod addresses;
+mod blocking;
 mod calls;
 mod channel;
 #[cfg(feature = "tls")]
@@ -95,6 +98,8 @@ mod refusals;
 mod reload;
 mod segments;
 mod shared;
+#[cfg(feature = "turmoil")]
+mod simulated;
 mod sink;
 #[cfg(test)]
 mod stream_tests;
@@ -116,7 +121,7 @@ pub use self::{
     peer_verifier::PeerRefused as Denial, peer_verifier::PeerVerifier as Doorkeeper,
 };
 #[doc(hidden)]
-pub use calls::{Caller, ChannelDialler, IncomingCall};
+pub use calls::{Caller, ChannelDialler, ClientListener, IncomingCall};
 pub use channel::{ChannelReader, ChannelWriter, channel};
 #[cfg(feature = "tls")]
 pub use client_tls::ClientTls;
@@ -138,6 +143,9 @@ pub use peer_verifier::{
 pub use port::{Dialer, Port, PortUser};
 #[cfg(feature = "tls")]
 pub use reload::Expiry;
+#[cfg(feature = "turmoil")]
+#[doc(hidden)]
+pub use simulated::OpenSockets;
 pub use sink::Sink;
 #[cfg(feature = "tls")]
 pub use tls::{PeerTls, ServerTls, TlsError, TlsFiles, client_config};

@@ -4,8 +4,10 @@ use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use std::time::Duration;
 
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
+
+use crate::blocking::spawn_blocking;
 
 /// Time after which the last answer takes the place of one that has not arrived.
 const LAST_ANSWER_AFTER: Duration = Duration::from_millis(200);

@@ -1,4 +1,5 @@
 //! Networks: TCP, pipes in one process, or the sockets of a simulation.
+#![allow(clippy::disallowed_methods, reason = "this is the seam")]
 
 use std::io;
 use std::net::SocketAddr;
@@ -62,7 +63,7 @@ impl Network {
         #[cfg(feature = "turmoil")]
         if turmoil::in_simulation() {
             let stream = timeout(limit, turmoil::net::TcpStream::connect(address)).await??;
-            return Ok(Wire::simulated(stream, address.to_owned()));
+            return crate::simulated::wire(stream, address.to_owned());
         }
         let mut hosts = resolver.resolve(address).await?;
         let first = dials.checked_rem(hosts.len() as u64).unwrap_or(0);
@@ -133,7 +134,7 @@ impl Listener {
             #[cfg(feature = "turmoil")]
             Self::Simulated(listener) => {
                 let (stream, remote) = listener.accept().await?;
-                Ok(Wire::simulated(stream, remote.to_string()))
+                crate::simulated::wire(stream, remote.to_string())
             }
         }
     }

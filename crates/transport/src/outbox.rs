@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker, ready};
-use std::time::{Duration, Instant as WallInstant};
+use std::time::Duration;
 
 use tokio::io::AsyncWrite;
 use tokio::sync::Notify;
@@ -73,7 +73,7 @@ struct Queue {
     segments: Segments,
     shaper: Shaper<Frame>,
     idle: bool,
-    last_send: Option<WallInstant>,
+    last_send: Option<Instant>,
     link: Option<Waker>,
     direct_delivery: Option<Arc<DirectDelivery>>,
     tally: Tally,
@@ -193,7 +193,7 @@ impl Outbox {
         if !std::mem::take(&mut queue.idle) || writer == Writer::Flush {
             return Ok(());
         }
-        let now = WallInstant::now();
+        let now = Instant::now();
         let last = queue.last_send.replace(now);
         let rested = last.is_none_or(|last| now.duration_since(last) >= self.direct_gap);
         let link = queue.link.clone();

@@ -24,17 +24,6 @@ pub(crate) struct Wire {
 }
 
 impl Wire {
-    #[cfg(feature = "turmoil")]
-    pub(crate) fn simulated(stream: turmoil::net::TcpStream, remote: String) -> Self {
-        let (read, write) = stream.into_split();
-        Self {
-            read: Box::new(read),
-            write: Box::new(write),
-            remote,
-            direct_delivery: None,
-        }
-    }
-
     pub(crate) fn tcp(stream: TcpStream, remote: String) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         let (read, write) = stream.into_split();

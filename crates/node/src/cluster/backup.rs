@@ -23,7 +23,7 @@ use crate::remote::download::Download;
 use crate::remote::export::Pieces;
 use crate::runtime::background::in_task;
 use crate::runtime::system::random;
-use crate::runtime::tasks::spawn_blocking;
+use crate::runtime::tasks::spawn_blocking_future;
 use crate::{ClientError, HistoryId, StoppedLogs, StoppedMember};
 
 impl Cluster {
@@ -218,15 +218,17 @@ fn write_machine<S: StateMachine>(
     path: PathBuf,
 ) -> Result<(), ClusterError> {
     let pieces = Pieces::new(Box::new(machine.snapshot()), S::NEEDS_ITS_CHUNKS);
-    let mut body = pieces.map_err(ClientError::from)?.map(Ok);
+    let mut pieces = pieces.map_err(ClientError::from)?;
     let backup = BackupFile {
         kind: kind.to_owned(),
         position,
         has_lengths: S::NEEDS_ITS_CHUNKS,
     };
-    backup
-        .write(&path, &mut body, &|| true)
-        .map_err(|source| ClusterError::Backup { path, source })
+    let written = backup.begin(&path).and_then(|mut file| {
+        pieces.try_for_each(|piece| file.append(&piece))?;
+        file.finish(|| true)
+    });
+    written.map_err(|source| ClusterError::Backup { path, source })
 }
 
 /// Returns a function that lets a machine from a snapshot take over from the `empty` one, as a
@@ -255,19 +257,16 @@ async fn write(
         position: download.position,
         has_lengths: download.has_lengths,
     };
-    let (pieces, mut arrived) = mpsc::channel(2);
+    let (pieces, mut arrived) = mpsc::channel::<Option<Bytes>>(2);
     let to = path.to_owned();
-    let written = spawn_blocking(move || {
+    let written = spawn_blocking_future(async move {
+        let mut file = backup.begin(&to)?;
         // Only `None` is the end. A queue that is closed before it belongs to a call that has failed.
-        let next = || {
-            arrived
-                .blocking_recv()
-                .ok_or_else(|| io::Error::other("it was cancelled"))
-                .transpose()
-        };
-        backup.write(&to, &mut std::iter::from_fn(next), &|| {
-            caller.strong_count() > 0
-        })
+        let cancelled = || io::Error::other("it was cancelled");
+        while let Some(piece) = arrived.recv().await.ok_or_else(cancelled)? {
+            file.append(&piece)?;
+        }
+        file.finish(|| caller.strong_count() > 0)
     });
     let fetched = loop {
         match download.next().await {

@@ -9,8 +9,7 @@ use std::time::Duration;
 use quorate_cluster::{Catalog, HostRecord, Settings, Timing};
 use quorate_core::NodeId;
 use quorate_core::parts::CollectTree;
-use quorate_transport::check_loopback;
-use tokio::net::TcpListener;
+use quorate_transport::{ClientListener, check_loopback};
 
 use super::ClusterError;
 use super::DiskMachine;
@@ -31,7 +30,7 @@ const NO_ADDRESS: &str = "127.0.0.1:0";
 /// zone and the addresses.
 #[must_use]
 pub struct ClusterConfig {
-    pub(super) host: HostConfig,
+    pub(crate) host: HostConfig,
     pub(super) settings: Settings,
     pub(super) kinds: Kinds,
     pub(super) accepted_builds: Vec<String>,
@@ -256,7 +255,7 @@ impl ClusterConfig {
     }
 
     /// Checks the settings, and opens the port for clients.
-    pub(super) async fn bind(&mut self) -> Result<TcpListener, ClusterError> {
+    pub(super) async fn bind(&mut self) -> Result<ClientListener, ClusterError> {
         self.check().map_err(ClusterError::Config)?;
         self.check_loopback().await?;
         self.settings.timing = Some(self.timing);
@@ -275,7 +274,6 @@ impl ClusterConfig {
         }
         let address = listen(&record.client_address);
         let bound = bind_again(&address, former_port).await;
-        let bound = bound.and_then(|it| Ok((it.local_addr()?.port(), it)));
         let (port, listener) = bound.map_err(|source| {
             StartError::Bind(quorate_transport::BindError::Listen { address, source })
         })?;
@@ -341,16 +339,16 @@ impl ClusterConfig {
 }
 
 /// Listens on `address`. In place of port 0, it tries the `former` port, which clients may know.
-async fn bind_again(address: &str, former: Option<u16>) -> std::io::Result<TcpListener> {
+async fn bind_again(address: &str, former: Option<u16>) -> std::io::Result<(u16, ClientListener)> {
     if let Some(port) = former.filter(|_| port_of(address) == Some(0)) {
-        match TcpListener::bind(with_port(address, port)).await {
+        match ClientListener::bind(&with_port(address, port)).await {
             Ok(listener) => return Ok(listener),
             Err(error) => {
                 tracing::warn!(port, %error, "the port for clients changes: set `client_address`");
             }
         }
     }
-    TcpListener::bind(address).await
+    ClientListener::bind(address).await
 }
 
 /// Notes the socket on which the host listens for others.

@@ -77,7 +77,7 @@ impl Constructors {
 #[derive(Clone)]
 pub(super) struct Factory {
     constructors: Constructors,
-    log: Arc<LogContext>,
+    pub(super) log: Arc<LogContext>,
     folders: Arc<Folders>,
     pub(super) builds: Option<Arc<Builds>>,
 }

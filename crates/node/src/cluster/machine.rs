@@ -156,7 +156,10 @@ macro_rules! erase {
                 stored: &mut Vec<u8>,
                 is_awaited: bool,
             ) -> Option<AnyReply> {
-                self.inner.apply_in_session(at, command, stored, is_awaited)
+                let reply = self.inner.apply_in_session(at, command, stored, is_awaited);
+                #[cfg(feature = "simulation")]
+                crate::runtime::simulated::check_reply(self, &self.factory.log.name, at, command, stored);
+                reply
             }
 
             fn read_stored_reply(&self, stored: &[u8]) -> Option<AnyReply> {
@@ -261,12 +264,17 @@ pub(super) struct AnyReply(Box<dyn DynReply>);
 
 trait DynReply: Send {
     fn copy(&self) -> AnyReply;
+    fn show(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result;
     fn encode(&self) -> Result<Bytes, RequestError>;
 }
 
 struct ReplyOf<S: StateMachine>(S::Reply);
 
 impl<S: StateMachine> DynReply for ReplyOf<S> {
+    fn show(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.0, f)
+    }
+
     fn copy(&self) -> AnyReply {
         AnyReply::of::<S>(self.0.clone())
     }
@@ -294,7 +302,7 @@ impl Clone for AnyReply {
 
 impl fmt::Debug for AnyReply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("AnyReply")
+        self.0.show(f)
     }
 }
 

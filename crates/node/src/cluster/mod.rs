@@ -30,7 +30,7 @@ use std::sync::Arc;
 
 use quorate_cluster::{Catalog, CopyId, Health, HostRecord, ServiceTracker};
 use quorate_core::NodeId;
-use quorate_transport::{Faults, Transport};
+use quorate_transport::{ClientListener, Faults, Transport};
 use tokio::sync::watch;
 use tracing::Instrument;
 
@@ -299,12 +299,7 @@ impl Cluster {
 }
 
 /// Answers clients on their port, and other hosts on the port for hosts.
-async fn serve(
-    service: Arc<dyn Service>,
-    clients: tokio::net::TcpListener,
-    host: Host,
-    config: PortConfig,
-) {
+async fn serve(service: Arc<dyn Service>, clients: ClientListener, host: Host, config: PortConfig) {
     let mut for_hosts = config.clone();
     for_hosts.connections_max = config.connections_max.max(4 * Catalog::HOSTS_MAX);
     tokio::join!(

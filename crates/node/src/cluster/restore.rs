@@ -1,8 +1,8 @@
 //! Logs that begin from a backup.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::{fs, io};
 
 use quorate_cluster::{CopyId, Log, LogId, LogSpec, Order};
 use quorate_core::{Life, Position, Restored, StateMachine};
@@ -16,6 +16,7 @@ use crate::embedded::files::{BackupFile, invalid};
 use crate::embedded::program::Program;
 use crate::remote::hosts::CLUSTER;
 use crate::remote::{Members, is_later_state};
+use crate::runtime::files;
 use crate::runtime::system::random;
 use crate::runtime::tasks::{spawn, spawn_blocking};
 use crate::{Client, ClusterMachine, StartError, create_from_state};
@@ -29,7 +30,7 @@ const SKIPPED: u64 = 1 << 36;
 /// Deletes what an earlier process has left of its restores. Blocks.
 pub(super) fn clear(dir: &Path) {
     // It is mostly absent, and otherwise only takes space.
-    let _ = fs::remove_dir_all(dir.join(RESTORING));
+    let _ = files::remove_directory(&dir.join(RESTORING));
 }
 
 /// Arguments of a restore.
@@ -167,7 +168,7 @@ impl Cluster {
         let import = Box::pin(async move {
             let dir = this.0.host.dir().join(RESTORING).join(random().to_string());
             let imported = this.import(restore, &dir).await;
-            let _ = spawn_blocking(move || fs::remove_dir_all(dir)).await;
+            let _ = spawn_blocking(move || files::remove_directory(&dir)).await;
             imported
         });
         let imported = self.ask(|_| spawn(import)).await?;

@@ -2,14 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
 use std::{fmt, fs};
 
+use futures_util::future::join_all;
 use quorate_core::NodeId;
 use quorate_transport::{MemoryNetwork, Network};
+use tokio::time::timeout;
 
 use super::{Cluster, ClusterConfig, ClusterError};
 use crate::host::policy::DEFAULT_TIMING;
 use crate::runtime::system::random;
+
+/// Longest wait for the snapshots before a stop.
+const SNAPSHOTS_MAX: Duration = Duration::from_secs(5);
 
 type Configure = Box<dyn Fn(ClusterConfig) -> ClusterConfig + Send + Sync>;
 
@@ -87,13 +94,14 @@ impl TestCluster {
         self.dir.join(id.to_string())
     }
 
-    /// [Shuts a host down](Cluster::shutdown), if it runs.
+    /// [Shuts a host down](Cluster::shutdown), if it runs. Its copies take snapshots first, so that
+    /// a restart shows whether the program can read those.
     ///
     /// # Cancel safety
     /// Not safe to cancel: a host may be left half started or half stopped.
     pub async fn stop(&mut self, id: u64) {
         if let Some(host) = self.running.remove(&id) {
-            host.shutdown().await;
+            host.shut_down_with_snapshots().await;
         }
     }
 
@@ -147,7 +155,29 @@ impl TestCluster {
     }
 }
 
+impl Cluster {
+    /// Shuts this host down so that its next start has to read snapshots.
+    pub(crate) async fn shut_down_with_snapshots(&self) {
+        let copies = self.ask(|driver| {
+            let open = driver.open.values();
+            open.map(|copy| Arc::clone(&copy.node)).collect::<Vec<_>>()
+        });
+        let copies = copies.await.unwrap_or_default();
+        let snapshots = join_all(copies.iter().map(|copy| copy.take_snapshot()));
+        // A copy may hang, or wait for others.
+        let _ = timeout(SNAPSHOTS_MAX, snapshots).await;
+        self.shutdown().await;
+    }
+
+    /// Returns the health as of the last turn of the keeper.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn last_health(&self) -> Arc<crate::Health> {
+        Arc::clone(&self.0.front.view.borrow().health)
+    }
+}
+
 impl Drop for TestCluster {
+    #[allow(clippy::disallowed_methods, reason = "it is never simulated")]
     fn drop(&mut self) {
         self.stop_all();
         // A host that is still stopping finds no directory to write to after this.

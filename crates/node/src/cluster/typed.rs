@@ -145,6 +145,8 @@ impl Program for Typed {
         let Receiver::Clients(.., factory) = copy else {
             return;
         };
+        #[cfg(feature = "simulation")]
+        crate::runtime::simulated::check_copy(&factory.log.name, &state.copy);
         if let Some(builds) = &factory.builds {
             builds.describe(&mut state.copy);
         }

@@ -26,6 +26,8 @@ pub(crate) trait AnyNode: Probed {
     /// Gives it an order. The keeper sees the outcome in its state.
     fn perform(&self, task: Task) -> BoxFuture<'_, ()>;
     fn make_primary(&self, force: bool) -> BoxFuture<'_, Result<(), OrderError>>;
+    /// Takes a complete snapshot, if it can.
+    fn take_snapshot(&self) -> BoxFuture<'_, ()>;
     /// Replaces both snapshots that it keeps.
     fn rewrite_snapshots(&self) -> BoxFuture<'_, Result<(), String>>;
     fn close(&self) -> BoxFuture<'_, ()>;
@@ -85,6 +87,10 @@ impl<S: StateMachine> AnyNode for Node<S> {
 
     fn make_primary(&self, force: bool) -> BoxFuture<'_, Result<(), OrderError>> {
         Box::pin(async move { self.promote(None, force).await.map(drop) })
+    }
+
+    fn take_snapshot(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async { _ = self.snapshot().await })
     }
 
     fn rewrite_snapshots(&self) -> BoxFuture<'_, Result<(), String>> {

@@ -21,7 +21,7 @@ use crate::host::mailbox::Mailbox;
 use crate::runtime::background::enqueue;
 use crate::runtime::blocking;
 use crate::runtime::clock::unix_time;
-use crate::runtime::tasks::boxed;
+use crate::runtime::tasks::{boxed, spawn_blocking_in};
 use crate::{Host, HostError, Node, StartError, StopReason};
 
 /// Time for an order to a log. The keeper gives it again if it is still needed.
@@ -413,7 +413,7 @@ impl<P: Program> Driver<P> {
             return self.keeper.on_saved(false);
         };
         // The end of the host waits for it, so no later process finds it at work.
-        self.tasks.spawn_blocking(move || {
+        spawn_blocking_in(&mut self.tasks, move || {
             let saved = files::save_catalog(&dir, history, &catalog);
             Box::new(move |this: &mut Self| match saved {
                 Ok(()) => this.keeper.on_saved(true),

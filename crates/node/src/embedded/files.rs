@@ -1,16 +1,18 @@
 //! Files that are written as a whole: the stored catalog, and backups. All calls block.
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Take, Write};
-use std::path::Path;
+use std::io::{self, ErrorKind, IoSlice, Read, Take};
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
 use quorate_core::Position;
+use quorate_journal::DiskFile;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::remote::export::{PIECE_BYTES, chunks_of};
+use crate::runtime::any_disk::AnyFile;
+use crate::runtime::files::{self, Reader};
 
 /// Chunks of a snapshot.
 pub(crate) type Chunks<'a> = &'a mut dyn Iterator<Item = Bytes>;
@@ -22,9 +24,6 @@ const VERSION: u8 = 1;
 const WITH_LENGTHS: u8 = 2;
 /// Largest head of a backup, in bytes.
 const HEAD_BYTES_MAX: u64 = 1024;
-
-/// Body of a file. An error ends the writing, and leaves the former file.
-pub(crate) type Body<'a> = &'a mut dyn Iterator<Item = io::Result<Bytes>>;
 
 /// Kind of file: these magic bytes, the version, a head in postcard, a body, and the CRC-32C of all.
 #[derive(Debug)]
@@ -44,50 +43,16 @@ impl Format {
     /// # Errors
     /// Those of the file system.
     pub fn write(&self, path: &Path, head: &impl Serialize, body: &[u8]) -> io::Result<()> {
-        let body = &mut std::iter::once(Ok(Bytes::copy_from_slice(body)));
-        self.write_if(path, &(VERSION, head), body, || true)
+        let mut file = self.begin(path, &(VERSION, head))?;
+        file.append(body)?;
+        file.finish(|| true)
     }
 
-    /// Does the same, but keeps the old file unless the new one `is_wanted` once it is complete.
-    fn write_if(
-        &self,
-        path: &Path,
-        head: &impl Serialize,
-        body: Body<'_>,
-        is_wanted: impl FnOnce() -> bool,
-    ) -> io::Result<()> {
-        let head = postcard::to_extend(&(self.0, head), Vec::new());
-        let head = head.map(Bytes::from).map_err(io::Error::other);
-        let mut temp = path.as_os_str().to_owned();
-        temp.push(".tmp");
-        // It stays open until it is renamed or removed, which keeps other writers out.
-        let mut file = open_alone(temp.as_ref())?;
-        let replace = || {
-            file.set_len(0)?;
-            let mut checksum = 0;
-            for (count, part) in (1..).zip(std::iter::once(head).chain(body)) {
-                let part = part?;
-                checksum = crc32c::crc32c_append(checksum, &part);
-                file.write_all(&part)?;
-                // One large sync at the end would hold up the journals on this disk.
-                if count % 8 == 0 {
-                    file.sync_data()?;
-                }
-            }
-            file.write_all(&checksum.to_le_bytes())?;
-            file.sync_all()?;
-            if !is_wanted() {
-                return Err(io::Error::other("it was cancelled"));
-            }
-            fs::rename(&temp, path)
-        };
-        // What was written would only take space, on a disk that may be full.
-        replace().inspect_err(|_| drop(fs::remove_file(&temp)))?;
-        let dir = path.parent().filter(|it| *it != Path::new(""));
-        if cfg!(unix) {
-            File::open(dir.unwrap_or(Path::new(".")))?.sync_all()?;
-        }
-        Ok(())
+    fn begin(&self, path: &Path, head: &impl Serialize) -> io::Result<Replacement> {
+        let head = postcard::to_extend(&(self.0, head), Vec::new()).map_err(io::Error::other)?;
+        let mut file = Replacement::create(path)?;
+        file.append(&head)?;
+        Ok(file)
     }
 
     /// Returns the head and the body of a file.
@@ -106,12 +71,9 @@ impl Format {
     }
 
     /// Checks all of a file, and returns a reader of what lies between the magic and the checksum.
-    fn open(&self, path: &Path) -> io::Result<Take<File>> {
-        let file = File::open(path)?;
-        let length = file
-            .metadata()?
-            .len()
-            .saturating_sub(size_of::<u32>() as u64);
+    fn open(&self, path: &Path) -> io::Result<Take<Reader>> {
+        let file = Reader::open(path)?;
+        let length = file.file.bytes()?.saturating_sub(size_of::<u32>() as u64);
         let mut reader = file.take(length);
         let mut part = read_up_to(&mut reader, self.0.len() as u64)?;
         if part != self.0[..] {
@@ -126,8 +88,73 @@ impl Format {
         if read_up_to(&mut file, 4)? != checksum.to_le_bytes()[..] {
             return Err(invalid("it is damaged or incomplete"));
         }
-        let begin = file.seek(SeekFrom::Start(self.0.len() as u64))?;
+        let begin = self.0.len() as u64;
+        file.offset = begin;
         Ok(file.take(length - begin))
+    }
+}
+
+/// File that will replace another. If it is dropped before that, the former file stays.
+pub(crate) struct Replacement {
+    /// It stays open until it is renamed or removed, which keeps other writers out.
+    file: AnyFile,
+    temp: PathBuf,
+    path: PathBuf,
+    is_renamed: bool,
+    parts: u64,
+    bytes: u64,
+    checksum: u32,
+}
+
+impl Replacement {
+    fn create(path: &Path) -> io::Result<Self> {
+        let mut temp = path.as_os_str().to_owned();
+        temp.push(".tmp");
+        Ok(Self {
+            file: files::create_alone(temp.as_ref())?,
+            temp: temp.into(),
+            path: path.to_owned(),
+            is_renamed: false,
+            parts: 0,
+            bytes: 0,
+            checksum: 0,
+        })
+    }
+
+    pub(crate) fn append(&mut self, part: &[u8]) -> io::Result<()> {
+        if part.is_empty() {
+            return Ok(());
+        }
+        self.file.write_at(self.bytes, &[IoSlice::new(part)])?;
+        self.checksum = crc32c::crc32c_append(self.checksum, part);
+        self.bytes += part.len() as u64;
+        self.parts += 1;
+        // One large sync at the end would hold up the journals on this disk.
+        if self.parts.is_multiple_of(8) {
+            self.file.sync()?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the former file durably, if this one still `is_wanted` once it is on the disk.
+    pub(crate) fn finish(mut self, is_wanted: impl FnOnce() -> bool) -> io::Result<()> {
+        self.append(&self.checksum.to_le_bytes())?;
+        self.file.sync()?;
+        if !is_wanted() {
+            return Err(io::Error::other("it was cancelled"));
+        }
+        files::rename(&self.temp, &self.path)?;
+        self.is_renamed = true;
+        files::sync_name(&self.path)
+    }
+}
+
+impl Drop for Replacement {
+    fn drop(&mut self) {
+        // What was written would only take space, on a disk that may be full.
+        if !self.is_renamed {
+            let _ = files::remove(&self.temp);
+        }
     }
 }
 
@@ -143,53 +170,13 @@ fn read_up_to(reader: &mut impl Read, bytes_max: u64) -> io::Result<Bytes> {
     Ok(bytes.into())
 }
 
-/// Opens or creates a file for writing. Waits until no other thread or process has it open so.
-#[cfg(unix)]
-fn open_alone(path: &Path) -> io::Result<File> {
-    use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
-
-    use rustix::fs::{FlockOperation, flock};
-
-    let mut options = File::options();
-    options.write(true).create(true).mode(0o600);
-    loop {
-        let file = options.open(path)?;
-        match flock(&file, FlockOperation::LockExclusive) {
-            Ok(()) => {}
-            Err(rustix::io::Errno::INTR) => continue,
-            Err(error) => {
-                tracing::warn!(?path, %error, "cannot lock the file: do not write it twice at once");
-                return Ok(file);
-            }
-        }
-        // The writer before may have renamed it, and then it is the last good file.
-        match fs::metadata(path) {
-            Ok(named) if named.ino() == file.metadata()?.ino() => return Ok(file),
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-    }
-}
-
-/// Opens or creates a file for writing. Fails while another thread or process has it open so.
-#[cfg(windows)]
-fn open_alone(path: &Path) -> io::Result<File> {
-    use std::os::windows::fs::OpenOptionsExt;
-
-    /// `FILE_SHARE_READ | FILE_SHARE_DELETE`. The second allows the rename.
-    const ALL_BUT_WRITES: u32 = 1 | 4;
-    let mut options = File::options();
-    options.write(true).create(true).share_mode(ALL_BUT_WRITES);
-    options.open(path)
-}
-
 /// Stores the catalog of the cluster with this history.
 pub(crate) fn save_catalog(dir: &Path, history: u64, catalog: &impl Serialize) -> io::Result<()> {
     STORED_CATALOG.write(&dir.join(CATALOG), &(history, catalog), &[])
 }
 
 pub(crate) fn has_catalog(dir: &Path) -> bool {
-    dir.join(CATALOG).exists()
+    files::exists(&dir.join(CATALOG))
 }
 
 /// Returns the stored catalog. One that cannot be read is left out, because its log has it, too.
@@ -214,19 +201,14 @@ pub(crate) struct BackupFile {
 }
 
 impl BackupFile {
-    /// Replaces the file at `path`, if the backup still `is_wanted` once it is on the disk.
-    pub(crate) fn write(
-        &self,
-        path: &Path,
-        body: Body<'_>,
-        is_wanted: &dyn Fn() -> bool,
-    ) -> io::Result<()> {
+    /// Begins the file that will replace the one at `path`.
+    pub(crate) fn begin(&self, path: &Path) -> io::Result<Replacement> {
         let version = if self.has_lengths {
             WITH_LENGTHS
         } else {
             VERSION
         };
-        BACKUP.write_if(path, &(version, &self.kind, self.position), body, is_wanted)
+        BACKUP.begin(path, &(version, &self.kind, self.position))
     }
 
     /// Passes the snapshot in a backup of this kind to `read`. Returns its last log index, too.
@@ -277,6 +259,8 @@ impl BackupFile {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use quorate_cluster::Catalog;
 
     use super::*;
@@ -315,8 +299,9 @@ mod tests {
     }
 
     fn write(path: &Path, bytes: usize, is_wanted: bool) -> io::Result<()> {
-        let body = &mut std::iter::once(Ok(vec![bytes as u8; bytes].into()));
-        head(false).write(path, body, &|| is_wanted)
+        let mut file = head(false).begin(path)?;
+        file.append(&vec![bytes as u8; bytes])?;
+        file.finish(|| is_wanted)
     }
 
     fn read(path: &Path) -> io::Result<(BackupFile, Vec<u8>)> {
@@ -332,8 +317,7 @@ mod tests {
         fs::write(dir.path().join("backup.tmp"), [0; 99])?;
         write(&path, 1, true)?;
         assert!(write(&path, 2, false).is_err());
-        let cut_off = &mut [Ok("x".into()), Err(invalid("gone"))].into_iter();
-        assert!(head(false).write(&path, cut_off, &|| true).is_err());
+        head(false).begin(&path)?.append(b"cut off")?;
         assert_eq!(read(&path)?.1, [1]);
         assert_eq!(fs::read_dir(dir.path())?.count(), 1);
         Ok(())
@@ -366,7 +350,11 @@ mod tests {
         ];
         for (has_lengths, bytes) in golden {
             let pieces = Pieces::new(Box::new(Some(Bytes::from("xy"))), has_lengths);
-            head(has_lengths).write(&path, &mut pieces.expect("bytes").map(Ok), &|| true)?;
+            let mut file = head(has_lengths).begin(&path)?;
+            pieces
+                .expect("bytes")
+                .try_for_each(|piece| file.append(&piece))?;
+            file.finish(|| true)?;
             assert_eq!(fs::read(&path)?, sealed(bytes));
             assert_eq!(read(&path)?, (head(has_lengths), bytes[13..].to_vec()));
         }

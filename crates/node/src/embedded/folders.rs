@@ -5,24 +5,30 @@
 //!
 //! The body of the note has the CRC-32C of each file, in little-endian. It is empty if the machine
 //! checks its files itself, or if version 0.1.3 has written it.
+#![allow(
+    clippy::disallowed_methods,
+    reason = "machines get real folders, also in a simulation"
+)]
 
 use std::fs::{self, File};
-use std::io::{self, BufReader, ErrorKind};
+use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::thread;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_core::Position;
 use quorate_core::parts::SharedSort;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use super::files::Format;
 use crate::log::retries::lock;
+use crate::runtime::files;
 use crate::runtime::system::random;
 use crate::runtime::tasks::spawn_blocking;
+use crate::runtime::threads::Thread;
 
 const STATE: &str = "state";
 const NOTE: &str = "note";
@@ -53,9 +59,7 @@ fn remove_all_but(dir: &Path, stays: &dyn Fn(&Path) -> bool) {
 
 /// Deletes a folder if it exists. Blocks.
 pub(crate) fn remove(path: &Path) {
-    if let Err(error) = fs::remove_dir_all(path)
-        && error.kind() != ErrorKind::NotFound
-    {
+    if let Err(error) = files::remove_directory(path) {
         tracing::warn!(?path, %error, "cannot delete a folder: the next start tries again");
     }
 }
@@ -71,7 +75,7 @@ impl Drop for Folder {
         if !*self.is_kept.get_mut() {
             let path = std::mem::take(&mut self.path);
             // Large files would hold up an event loop. Without a thread, the next start deletes them.
-            let _ = thread::Builder::new().spawn(move || remove(&path));
+            let _ = Thread::spawn("quorate-free", Box::pin(async move { remove(&path) }));
         }
     }
 }
@@ -202,10 +206,8 @@ impl Folders {
         let file = self.root.join(NOTE);
         let ((name, files, note), body) = NOTE_FORMAT.read::<(String, Vec<Listed>, N)>(&file)?;
         // After a power failure, a file can have new contents and still its old time.
-        fs::remove_file(file)?;
-        if cfg!(unix) {
-            File::open(&self.root)?.sync_all()?;
-        }
+        files::remove(&file)?;
+        files::sync_name(&file)?;
         let path = self.root.join(name);
         if list(&path)? != files {
             return Ok(None);

@@ -55,7 +55,7 @@ impl Root {
             if disk.is_none() && node.is_persistent() {
                 let dir = node.data_dir.clone();
                 let delay = config.sync_delay.clone();
-                disk = Some(blocking(move || AnyDisk::of_directory(dir, delay)).await?);
+                disk = Some(blocking(move || AnyDisk::of_directory(&dir, delay)).await?);
             }
             let mut settings = node.settings();
             settings.repairs = config.repairs;

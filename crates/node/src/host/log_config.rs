@@ -9,7 +9,7 @@ use crate::config::NodeConfig;
 use crate::log::engine::{MakeLog, Program};
 use crate::log::machines::Machines;
 use crate::log::parts::Supervision;
-use crate::runtime::park::lock;
+use crate::runtime::lock;
 use crate::runtime::system::random;
 
 type Adjust = Box<dyn FnOnce(&mut NodeConfig) + Send>;

@@ -14,7 +14,7 @@ use crate::host::{Host, HostError};
 use crate::log::node::Node;
 use crate::runtime::clock::Clocks;
 use crate::runtime::links::{Held, Links};
-use crate::runtime::park::lock;
+use crate::runtime::lock;
 
 /// Number of received messages that wait. Further ones are dropped.
 const WAITING_MAX: usize = 512;

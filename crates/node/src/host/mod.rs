@@ -38,7 +38,7 @@ use crate::error::StartError;
 use crate::log::life;
 use crate::log::node::Node;
 use crate::log::parts::Supervision;
-use crate::runtime::park::lock;
+use crate::runtime::lock;
 use crate::runtime::tasks::spawn;
 
 /// Folder of the named logs.

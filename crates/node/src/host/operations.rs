@@ -7,11 +7,12 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use quorate_core::{ClusterId, NodeId, StateMachine};
 use quorate_host::engine::Shares;
 use quorate_host::{LogDirectory, LogName};
-use quorate_journal::{Disk, FileDisk, JournalError, SegmentItem, SyncDelay, inspect};
+use quorate_journal::{Disk, JournalError, SegmentItem, SyncDelay, inspect};
 use quorate_transport::Port;
 use tokio::sync::{RwLock, Semaphore};
 
@@ -29,13 +30,17 @@ use crate::log::parts::{LogParts, Supervision};
 use crate::runtime::BoxFuture;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::blocking;
+use crate::runtime::files;
 use crate::runtime::lane_limits::transport_config;
+use crate::runtime::lock;
 use crate::runtime::memory::Gauge;
-use crate::runtime::park::lock;
 use crate::runtime::system::environment;
+use crate::runtime::threads::{block_for, is_simulated};
 
 /// Number of logs that recover at once, each on a thread.
 const OPENINGS_MAX: usize = 4;
+/// Small, so that a short simulation fills and frees segments of the shared journal.
+const SIMULATED_SEGMENT_BYTES: u64 = 128 << 10;
 
 pub(super) struct State {
     pub(super) config: Mutex<NodeConfig>,
@@ -91,7 +96,7 @@ impl State {
     pub(super) async fn with_named_logs(self) -> Result<Arc<Self>, HostError> {
         let config = lock(&self.config).clone();
         let has_named = lock(&self.logs_disk).is_some()
-            || (config.is_persistent() && config.data_dir.join(LOGS).is_dir());
+            || (config.is_persistent() && files::is_directory(&config.data_dir.join(LOGS)));
         if has_named && let Err(error) = self.shared().await {
             self.stop().await;
             return Err(error);
@@ -125,6 +130,9 @@ impl State {
             }
             let root = self.root()?;
             let mut settings = root.settings;
+            if is_simulated() {
+                settings.journal.segment_bytes = SIMULATED_SEGMENT_BYTES;
+            }
             let first = root.disk.clone();
             let first = first.ok_or(HostError::Unsupported("a host needs a directory"))?;
             settings.cluster = self.learned_cluster().unwrap_or(settings.cluster);
@@ -142,7 +150,7 @@ impl State {
             let given = lock(&self.logs_disk).clone();
             let dir = config.data_dir.join(LOGS);
             let delay = self.sync_delay.clone();
-            let open = move || given.map_or_else(|| AnyDisk::of_directory(dir, delay), Ok);
+            let open = move || given.map_or_else(|| AnyDisk::of_directory(&dir, delay), Ok);
             let starting = SharedParts::start(
                 open,
                 first,
@@ -413,7 +421,7 @@ impl State {
     ) -> BoxFuture<'_, Result<(), HostError>> {
         Box::pin(async move {
             let _claim = self.logs.claim(name.as_str())?.closed()?;
-            if !dir.is_dir() {
+            if !files::is_directory(&dir) {
                 return Err(
                     JournalError::Config(format!("{} is no directory", dir.display())).into(),
                 );
@@ -422,19 +430,20 @@ impl State {
             let mut settings = self.root()?.settings;
             let parts = self.shared().await?;
             settings.cluster = parts.cluster;
-            let runtime = tokio::runtime::Handle::current();
             let logs = Arc::clone(&self.logs);
             Ok(blocking(move || {
                 let journal = &parts.journal;
                 let mut store = |stream, records| {
                     journal.append((&name, stream), records);
-                    runtime.block_on(journal.flushed(&name))
+                    // Only a simulation gives up, if its disk is full.
+                    block_for(Duration::MAX, journal.flushed(&name))
+                        .unwrap_or(Err(JournalError::NoRoom { bytes: 0 }))
                 };
                 journal
                     .directory
                     .import(
                         &name,
-                        &AnyDisk::new(FileDisk::open(dir)?),
+                        &files::open_directory(&dir)?,
                         (&settings, environment()),
                         &mut store,
                     )
@@ -461,7 +470,7 @@ impl State {
             let export = move || {
                 directory.export(
                     &name,
-                    &AnyDisk::new(FileDisk::open(dir)?),
+                    &files::open_directory(&dir)?,
                     (&settings, environment()),
                 )
             };

@@ -12,6 +12,7 @@ use crate::log::parts::{Alert, Alerts, Writer};
 use crate::runtime::BoxFuture;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::tasks::spawn_blocking;
+use crate::runtime::threads::start_journal;
 
 pub(super) struct OwnJournal {
     thread: JournalThread,
@@ -29,7 +30,7 @@ impl OwnJournal {
         let (publisher, observer) = watermark(journal.last().0);
         let failure = Arc::<OnceLock<JournalError>>::default();
         let (mut publisher, failed) = (Some(publisher), Arc::clone(&failure));
-        let thread = JournalThread::spawn(journal, move |event| match event {
+        let thread = start_journal(journal, move |event| match event {
             JournalEvent::Durable(mark) => {
                 if let Some(publisher) = &mut publisher {
                     publisher.publish(mark.0);

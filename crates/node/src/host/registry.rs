@@ -11,7 +11,7 @@ use crate::log::node::{Node, Run};
 #[cfg(feature = "metrics")]
 use crate::log::{request::PeerProgress, sample::Sample, stages::StageTimes};
 use crate::runtime::BoxFuture;
-use crate::runtime::park::lock;
+use crate::runtime::lock;
 
 /// A [`Node`] without its type.
 pub(crate) trait AnyLog: Any + Send + Sync {

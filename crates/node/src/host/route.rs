@@ -21,8 +21,8 @@ use crate::log::peer_inbox::Inbox;
 use crate::runtime::BoxFuture;
 use crate::runtime::clock::Clocks;
 use crate::runtime::gather::Gather;
+use crate::runtime::lock;
 use crate::runtime::memory::{Part, Share};
-use crate::runtime::park::lock;
 use crate::runtime::tasks::{spawn, spawn_blocking};
 
 /// Number of logs whose admissions may wait for the disk at once, each on a thread.

@@ -27,7 +27,7 @@ use crate::runtime::file_check::{Checked, FileChecker};
 use crate::runtime::heartbeats::Repeater;
 use crate::runtime::lane_limits::transport_config;
 use crate::runtime::links::Links;
-use crate::runtime::park::lock;
+use crate::runtime::lock;
 use crate::runtime::system::environment;
 use crate::runtime::tasks::{Spawned, spawn, spawn_blocking};
 

@@ -18,8 +18,9 @@ use crate::log::parts::Writer;
 use crate::runtime::BoxFuture;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::gather::Gather;
-use crate::runtime::park::lock;
+use crate::runtime::lock;
 use crate::runtime::tasks::spawn_blocking;
+use crate::runtime::threads::start_journal;
 
 /// Time without progress on a full disk after which nobody waits for a record.
 const FULL_PATIENCE: Duration = Duration::from_secs(1);
@@ -92,7 +93,7 @@ impl SharedWriter {
         });
         let directory = opened.directory;
         let (table, told) = (directory.clone(), Arc::clone(&progress));
-        let thread = JournalThread::spawn(opened.journal, move |event| match event {
+        let thread = start_journal(opened.journal, move |event| match event {
             JournalEvent::Durable(upto) => told.on_durable(&mut table.journal(), upto, None),
             JournalEvent::Failed(error) => told.on_failure(error),
             // Each log asks for the space in every iteration.

@@ -236,6 +236,8 @@ impl<S: StateMachine> Supervisor<S> {
     }
 
     async fn repair(&self, keep: Keep, mut failure: LogFailure) -> Result<(), NotStarted> {
+        #[cfg(feature = "simulation")]
+        crate::runtime::simulated::note_repair(&failure);
         let log = Arc::clone(&self.log);
         let repaired = async {
             self.log.parts.records.settle().await?;

@@ -29,8 +29,8 @@ use crate::log::status::{Leadership, Published};
 use crate::runtime::file_check::LastCheck;
 use crate::runtime::heartbeats::Applying;
 use crate::runtime::links::Links;
+use crate::runtime::lock;
 use crate::runtime::memory::{Part, Share};
-use crate::runtime::park::lock;
 use crate::runtime::system::random;
 
 /// Handle to a running member of a replicated log.
@@ -193,7 +193,7 @@ impl<S: StateMachine> Node<S> {
                     kind,
                     command,
                     answer,
-                    since: std::time::Instant::now(),
+                    since: tokio::time::Instant::now(),
                 })
             })
         };

@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use crate::runtime::clock::unix_time;
-use crate::runtime::park::lock;
+use crate::runtime::lock;
 
 /// Time for which a full window may stand still while some of its places are not in use.
 const STALL_MAX: Duration = Duration::from_millis(50);

@@ -79,7 +79,7 @@ pub(crate) enum Request<S: StateMachine> {
         command: Bytes,
         answer: WriteAnswer<S>,
         /// Time of the client's call.
-        since: std::time::Instant,
+        since: tokio::time::Instant,
     },
     Open {
         ttl: Duration,

@@ -2,12 +2,13 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_core::{NodeId, SnapshotMeta};
 use quorate_host::engine::SnapshotTask;
+use tokio::time::Instant;
 
-use crate::runtime::park::lock;
+use crate::runtime::lock;
 
 /// Bandwidth that logs share. Each books one chunk at a time, so they take turns.
 pub(crate) struct Bandwidth {

@@ -10,6 +10,7 @@ use quorate_host::engine::load_snapshot;
 use quorate_journal::{SnapshotChunks, SnapshotError, SnapshotStore};
 
 use crate::runtime::any_disk::AnyDisk;
+use crate::runtime::threads::is_simulated;
 
 /// Number of chunks that are read before they are needed.
 const CHUNKS_AHEAD: usize = 64;
@@ -32,10 +33,14 @@ pub(crate) fn load<S: StateMachine>(
     })
 }
 
+#[allow(clippy::disallowed_methods, reason = "a simulation gets no thread")]
 fn read_ahead<'scope>(
     scope: &'scope Scope<'scope, '_>,
     chunks: SnapshotChunks<AnyDisk>,
-) -> mpsc::IntoIter<Result<Bytes, SnapshotError>> {
+) -> Box<dyn Iterator<Item = Result<Bytes, SnapshotError>>> {
+    if is_simulated() {
+        return Box::new(chunks);
+    }
     let (read, next) = mpsc::sync_channel(CHUNKS_AHEAD);
     scope.spawn(move || {
         for chunk in chunks {
@@ -45,5 +50,5 @@ fn read_ahead<'scope>(
             }
         }
     });
-    next.into_iter()
+    Box::new(next.into_iter())
 }

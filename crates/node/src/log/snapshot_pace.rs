@@ -4,7 +4,9 @@
 //! turn. That can slow it down a lot on a busy machine, and the log fills up meanwhile. So it soon continues at full speed.
 
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 /// Bytes between two syncs of a short step.
 const STEP_BYTES: usize = 512 << 10;

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::task::Waker;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_core::{
     EntryTask, MalformedSnapshot, Restored, Restorer, SnapshotMeta, SnapshotSource, StateMachine,
@@ -13,6 +12,7 @@ use quorate_handoff::{BatchReceiver, BatchSender, batch_queue};
 use quorate_host::engine::{Notice, SnapshotFailure, SnapshotIo, SnapshotTask, SnapshotWorker};
 use quorate_journal::{SnapshotError, SnapshotStore};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use crate::error::StopReason;
 use crate::log::inputs::News;
@@ -20,9 +20,10 @@ use crate::log::parts::Alert;
 use crate::log::snapshot_bandwidth::{Bandwidth, HeldReads};
 use crate::log::snapshot_loading::load;
 use crate::log::snapshot_pace::Pace;
+use crate::runtime::BoxFuture;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::on_demand::{OnDemand, Work};
-use crate::runtime::park;
+use crate::runtime::threads::{before_disk, block_for, wait_for};
 
 /// Bytes in the queue above which no more tasks are accepted.
 const TASK_BYTES_MAX: usize = 64 << 20;
@@ -123,7 +124,6 @@ impl<P: SnapshotSource> SnapshotThread<P> {
             held: HeldReads::new(bandwidth),
             news,
             backlog: Arc::clone(&backlog),
-            waker: Waker::noop().clone(),
             _alive: alive,
         };
         Self {
@@ -178,7 +178,6 @@ struct SnapshotWork<S: StateMachine> {
     held: HeldReads<S::Snapshot>,
     news: BatchSender<News<S>>,
     backlog: Arc<Backlog>,
-    waker: Waker,
     /// Declared last, so that the files are released before it.
     _alive: oneshot::Sender<()>,
 }
@@ -187,29 +186,30 @@ impl<S: StateMachine> Drop for SnapshotWork<S> {
     /// Ends the member if the state machine panicked on this thread.
     fn drop(&mut self) {
         if thread::panicking() {
-            self.tell(News::Alert(Alert::End(StopReason::Aborted)));
+            let end = News::Alert(Alert::End(StopReason::Aborted));
+            block_for(Duration::MAX, self.tell(end));
         }
     }
 }
 
 impl<S: StateMachine> SnapshotWork<S> {
-    fn tell(&mut self, news: News<S>) {
+    async fn tell(&mut self, news: News<S>) {
         let weight = news.weight();
         // Fails only if the event loop has ended.
-        let _ = park::block_on(self.news.push_when_room(news, weight), &self.waker);
+        let _ = self.news.push_when_room(news, weight).await;
     }
 
-    fn execute(&mut self, task: SnapshotTask<S::Snapshot>) {
+    async fn execute(&mut self, task: SnapshotTask<S::Snapshot>) {
         let weight = Weight::of(&task);
         let outcome = self.worker.execute(task, &mut self.io);
         self.backlog.remove(weight);
-        self.report(outcome);
+        self.report(outcome).await;
     }
 
     /// Reports the outcome of a step. A failure ends the member.
-    fn report(&mut self, outcome: Result<Option<Notice<S>>, SnapshotFailure>) {
+    async fn report(&mut self, outcome: Result<Option<Notice<S>>, SnapshotFailure>) {
         let end = match outcome {
-            Ok(Some(notice)) => return self.tell(News::Snapshots(notice)),
+            Ok(Some(notice)) => return self.tell(News::Snapshots(notice)).await,
             Ok(None) => return,
             Err(SnapshotFailure::Disk(error)) => StopReason::Snapshots(error),
             Err(SnapshotFailure::Malformed(snapshot, why)) => {
@@ -217,27 +217,21 @@ impl<S: StateMachine> SnapshotWork<S> {
             }
             Err(_) => StopReason::Aborted,
         };
-        self.tell(News::Alert(Alert::End(end)));
-    }
-}
-
-impl<S: StateMachine> Work for SnapshotWork<S> {
-    fn has_tasks(&self) -> bool {
-        self.backlog.bytes.load(Ordering::Relaxed) > 0
+        self.tell(News::Alert(Alert::End(end))).await;
     }
 
-    fn run(&mut self) -> bool {
+    async fn take_tasks(&mut self) -> bool {
         let mut tasks = Vec::new();
-        self.waker = park::waker();
         while !self.io.stopping.load(Ordering::Acquire) {
             if !self.worker.is_writing() {
                 let due = self.held.due_in(Instant::now());
-                match park::wait(&mut self.tasks, &self.waker, due.or(Some(LINGER))) {
-                    Err(_) => break,
-                    Ok(false) if due.is_none() => return true,
-                    Ok(_) => {}
+                match wait_for(due.unwrap_or(LINGER), self.tasks.ready()).await {
+                    Some(Err(_)) => break,
+                    None if due.is_none() => return true,
+                    _ => {}
                 }
             }
+            before_disk().await;
             self.tasks.take(&mut tasks);
             for task in tasks.drain(..) {
                 while let Some(outdated) = self.held.take_outdated(&task) {
@@ -246,16 +240,26 @@ impl<S: StateMachine> Work for SnapshotWork<S> {
                 if self.held.repeats(&task) {
                     self.backlog.remove(Weight::of(&task));
                 } else if let Some(task) = self.held.hold(task) {
-                    self.execute(task);
+                    self.execute(task).await;
                 }
             }
             while let Some(read) = self.held.take_due(Instant::now()) {
-                self.execute(read);
+                self.execute(read).await;
             }
             let outcome = self.worker.write_on(CHUNK_BYTES, &mut self.io);
-            self.report(outcome);
+            self.report(outcome).await;
         }
         false
+    }
+}
+
+impl<S: StateMachine> Work for SnapshotWork<S> {
+    fn has_tasks(&self) -> bool {
+        self.backlog.bytes.load(Ordering::Relaxed) > 0
+    }
+
+    fn run(&mut self) -> BoxFuture<'_, bool> {
+        Box::pin(self.take_tasks())
     }
 }
 
@@ -280,7 +284,7 @@ impl<S: StateMachine> SnapshotIo<AnyDisk, S> for ThreadIo<S> {
                     if !self.stopping.load(Ordering::Acquire) =>
                 {
                     tracing::warn!(%error, "cannot load the snapshot yet: trying again");
-                    thread::sleep(LOAD_RETRY);
+                    block_for(LOAD_RETRY, std::future::pending::<()>());
                 }
                 loaded => return loaded,
             }

@@ -6,9 +6,10 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_host::engine::CopyStatus;
+use tokio::time::Instant;
 
 /// Upper bound of the first bucket. Each further one is twice as large.
 const FIRST: Duration = Duration::from_micros(50);

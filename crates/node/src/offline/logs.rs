@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use quorate_core::{Epoch, Position, ReplicatedLog, RestoreError, StateMachine};
 use quorate_host::{LogDisk, LogName, StoppedDirectory, StoredHistory};
-use quorate_journal::{FileDisk, FoundersFile, SetAside, inspect_remains};
+use quorate_journal::{FoundersFile, SetAside, inspect_remains};
 
 use super::{Entries, Files, Newest, Restore, StoppedMember, failed, read, restore, set_founders};
 use crate::error::StartError;
 use crate::host::LOGS;
 use crate::runtime::any_disk::AnyDisk;
+use crate::runtime::files;
 
 /// Named logs in the directory of a [`Host`](crate::Host) that does not run. Reading them changes nothing there.
 ///
@@ -30,10 +31,10 @@ impl StoppedLogs {
     /// [`StartError`] if the disk failed, or a file has a later version.
     pub fn open(dir: &Path) -> Result<Option<Self>, StartError> {
         let dir = dir.join(LOGS);
-        if !dir.is_dir() {
+        if !files::is_directory(&dir) {
             return Ok(None);
         }
-        let logs = StoppedDirectory::open(AnyDisk::new(FileDisk::read_only(&dir)))?;
+        let logs = StoppedDirectory::open(files::read_directory(&dir))?;
         Ok(Some(Self { dir, logs }))
     }
 

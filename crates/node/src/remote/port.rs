@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,8 +10,8 @@ use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorate_core::RequestError;
-use quorate_transport::{ChannelReader, ChannelWriter, IncomingCall, channel};
-use tokio::net::{TcpListener, TcpStream};
+use quorate_transport::{ChannelReader, ChannelWriter, ClientListener, IncomingCall};
+use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -87,31 +86,22 @@ pub async fn serve_clients<S: ClusterMachine>(
     let calls = Calls::new(node.clone(), Codec::plain(), &ViewThreads::default());
     tokio::select! {
         _ = node.stopped() => {}
-        () = serve(Arc::new(calls), Listener::Clients(listener), config) => {}
+        () = serve(Arc::new(calls), Listener::Clients(listener.into()), config) => {}
     }
 }
 
 /// Source of connections.
 pub(crate) enum Listener {
-    Clients(TcpListener),
+    Clients(ClientListener),
     #[cfg_attr(not(feature = "policy"), expect(dead_code, reason = "for clusters"))]
     Hosts(mpsc::Receiver<IncomingCall>),
 }
 
-/// Connection before its handshake.
-enum Incoming {
-    Client(TcpStream),
-    Host(IncomingCall),
-}
-
 impl Listener {
-    async fn accept(&mut self) -> Option<(Incoming, Option<SocketAddr>)> {
+    async fn accept(&mut self) -> Option<IncomingCall> {
         match self {
-            Self::Clients(listener) => {
-                let (stream, client) = listener.accept().await.ok()?;
-                Some((Incoming::Client(stream), Some(client)))
-            }
-            Self::Hosts(calls) => Some((Incoming::Host(calls.recv().await?), None)),
+            Self::Clients(listener) => listener.accept().await.ok(),
+            Self::Hosts(calls) => calls.recv().await,
         }
     }
 }
@@ -123,6 +113,11 @@ pub(crate) async fn serve(
     mut config: PortConfig,
 ) {
     config.request_bytes_max = config.request_bytes_max.clamp(1, ANSWER_BYTES_MAX);
+    // A host is checked as a member is.
+    #[cfg(feature = "tls")]
+    config
+        .tls
+        .take_if(|_| matches!(listener, Listener::Hosts(_)));
     let port = Arc::new(Port {
         service,
         rate: RateLimit::new(config.requests_per_second),
@@ -131,7 +126,7 @@ pub(crate) async fn serve(
     });
     let mut connections = JoinSet::new();
     loop {
-        let Some((stream, client)) = listener.accept().await else {
+        let Some(stream) = listener.accept().await else {
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
@@ -142,6 +137,7 @@ pub(crate) async fn serve(
                 memory: Budget::new(SHARE_BYTES),
             });
             connections.spawn(boxed(async move {
+                let client = stream.caller().to_owned();
                 if let Err(error) = connection.serve(stream).await {
                     tracing::debug!(?client, %error, "connection of a client ended");
                 }
@@ -220,7 +216,7 @@ struct Outgoing {
 }
 
 impl Connection {
-    async fn serve(self: Arc<Self>, stream: Incoming) -> io::Result<()> {
+    async fn serve(self: Arc<Self>, stream: IncomingCall) -> io::Result<()> {
         let (reader, writer) = timeout(HELLO_MAX, self.open(stream)).await??;
         let (answers, queue) = mpsc::channel::<Outgoing>(PENDING_MAX);
         let sending = writer.send_parts(queue, |answer, head| {
@@ -234,18 +230,13 @@ impl Connection {
         }
     }
 
-    async fn open(&self, incoming: Incoming) -> io::Result<(ChannelReader, ChannelWriter)> {
+    async fn open(&self, call: IncomingCall) -> io::Result<(ChannelReader, ChannelWriter)> {
         let bytes_max = self.port.config.request_bytes_max + HEAD_BYTES_MAX;
-        let stream = match incoming {
-            Incoming::Client(stream) => stream,
-            Incoming::Host(call) => return call.open(bytes_max).await,
-        };
-        stream.set_nodelay(true)?;
         #[cfg(feature = "tls")]
         if let Some(tls) = &self.port.config.tls {
-            return Ok(channel(tls.accept(stream).await?, bytes_max));
+            return call.open_with(tls, bytes_max).await;
         }
-        Ok(channel(stream, bytes_max))
+        call.open(bytes_max).await
     }
 
     /// Answers the first request. Fails for a client of another cluster.

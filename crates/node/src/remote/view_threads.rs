@@ -6,11 +6,13 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::time::Instant;
 
-use crate::runtime::park::lock;
+use crate::runtime::lock;
+use crate::runtime::tasks::spawn_blocking;
 
 /// Number of the threads of a host of which each copy gets at most one.
 const KEPT: usize = 128;
@@ -108,7 +110,7 @@ impl Queue {
         let this = Arc::clone(self);
         tokio::spawn(async move {
             let place = this.places.clone().take().await;
-            tokio::task::spawn_blocking(move || {
+            spawn_blocking(move || {
                 this.work();
                 drop(place);
             });

@@ -4,12 +4,13 @@
 //! each kind of disk. Its virtual calls cost nothing beside the system calls that follow them.
 
 use std::io::{self, IoSlice};
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use quorate_journal::{Disk, DiskFile, FileDisk, JournalError, SlowDisk, SyncDelay};
+use quorate_journal::{Disk, DiskFile, JournalError, SlowDisk, SyncDelay};
 
-use crate::runtime::park::lock;
+use crate::runtime::files::open_directory;
+use crate::runtime::lock;
 
 /// A disk of any kind. Threads can share it, although a [`Disk`] need not be `Sync`: each call works on a clone.
 #[derive(Clone)]
@@ -23,6 +24,12 @@ impl std::fmt::Debug for AnyDisk {
 
 /// An open file of any disk.
 pub(crate) struct AnyFile(Box<dyn DiskFile + Send>);
+
+impl AnyFile {
+    pub(super) fn new(file: impl DiskFile + Send + 'static) -> Self {
+        Self(Box::new(file))
+    }
+}
 
 /// [`Disk`] without its associated type.
 trait Files {
@@ -42,14 +49,11 @@ impl AnyDisk {
     }
 
     /// Opens a directory, whose syncs take longer by `delay`.
-    pub(crate) fn of_directory(
-        dir: PathBuf,
-        delay: Option<SyncDelay>,
-    ) -> Result<Self, JournalError> {
-        let disk = FileDisk::open(dir)?;
+    pub(crate) fn of_directory(dir: &Path, delay: Option<SyncDelay>) -> Result<Self, JournalError> {
+        let disk = open_directory(dir)?;
         Ok(match delay {
             Some(delay) => Self::new(SlowDisk::new(disk, delay)),
-            None => Self::new(disk),
+            None => disk,
         })
     }
 

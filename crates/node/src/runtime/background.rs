@@ -14,8 +14,9 @@ use tokio::sync::mpsc::Sender;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::task::{JoinError, JoinSet};
 
-use super::park::lock;
+use super::lock;
 use super::tasks::boxed;
+use super::threads::is_simulated;
 
 /// Returns the current runtime if it has worker threads, and otherwise the [`spare_runtime`].
 pub(crate) fn steady_runtime() -> Handle {
@@ -27,9 +28,12 @@ pub(crate) fn steady_runtime() -> Handle {
 }
 
 /// Returns a runtime with one worker, which begins with its first use and ends with the process.
-/// `None` if the system cannot start it at present.
+/// `None` if the system cannot start it at present, and in a simulation.
 pub(crate) fn spare_runtime() -> Option<Handle> {
     static SPARE: Mutex<Option<Runtime>> = Mutex::new(None);
+    if is_simulated() {
+        return None;
+    }
     let mut spare = lock(&SPARE);
     if spare.is_none() {
         let mut builder = Builder::new_multi_thread();

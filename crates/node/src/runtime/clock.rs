@@ -7,7 +7,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use quorate_core::{Clock, ClockDifference, Instant, Timestamp};
 use tokio::time::{Instant as TokioInstant, Sleep, sleep_until};
 
+#[cfg(feature = "simulation")]
+use crate::runtime::simulated::Process;
 use crate::runtime::system::suspended;
+use crate::runtime::threads::is_simulated;
 
 /// Reads the monotonic clock and the wall clock.
 ///
@@ -24,6 +27,9 @@ pub(crate) struct Clocks {
 
 impl Clocks {
     pub(crate) fn new() -> Self {
+        if is_simulated() {
+            return Self::with(Duration::default);
+        }
         Self::with(suspended)
     }
 
@@ -66,7 +72,12 @@ pub(crate) fn deadline_after(limit: Duration) -> TokioInstant {
 }
 
 /// Returns the time since 1970, or zero if the wall clock is before 1970.
+#[allow(clippy::disallowed_methods, reason = "this is the seam")]
 pub(crate) fn unix_time() -> Duration {
+    #[cfg(feature = "simulation")]
+    if let Some(process) = Process::current() {
+        return process.unix_time();
+    }
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default()

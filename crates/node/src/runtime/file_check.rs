@@ -2,15 +2,17 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
-use std::thread::{self, JoinHandle, Thread};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_journal::{DamagedFile, scrub};
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
 use tracing::Span;
 
 use crate::runtime::any_disk::AnyDisk;
-use crate::runtime::park::lock;
+use crate::runtime::clock::unix_time;
+use crate::runtime::lock;
+use crate::runtime::threads::{Thread, block_for, wait_for};
 
 /// Bytes that are read in a second.
 const BYTES_PER_SECOND: u32 = 8 << 20;
@@ -33,16 +35,18 @@ pub struct FileCheck {
 pub(crate) struct FileChecker {
     queue: StopOnDrop,
     ended: oneshot::Receiver<()>,
-    thread: JoinHandle<()>,
+    thread: Thread,
 }
 
 #[derive(Default)]
 struct Queue {
     directories: Mutex<Vec<Weak<Directory>>>,
     stopping: AtomicBool,
+    /// Wakes the thread.
+    changed: Arc<Notify>,
 }
 
-struct StopOnDrop(Arc<Queue>, Thread);
+struct StopOnDrop(Arc<Queue>);
 
 struct Directory {
     /// `None` once its log has ended, because another process may use it.
@@ -53,7 +57,7 @@ struct Directory {
     result: Mutex<FileCheck>,
     /// Number of the checks that have found damage.
     failures: AtomicU64,
-    thread: Thread,
+    changed: Arc<Notify>,
     span: Span,
 }
 
@@ -72,7 +76,7 @@ pub(crate) struct LastCheck(Vec<Arc<Directory>>);
 impl Drop for StopOnDrop {
     fn drop(&mut self) {
         self.0.stopping.store(true, Ordering::Release);
-        self.1.unpark();
+        self.0.changed.notify_one();
     }
 }
 
@@ -87,14 +91,12 @@ impl FileChecker {
         let queue = Arc::<Queue>::default();
         let (alive, ended) = oneshot::channel();
         let theirs = Arc::clone(&queue);
-        let run = move || {
-            theirs.run();
+        let run = async move {
+            theirs.run().await;
             drop::<oneshot::Sender<()>>(alive);
         };
-        let thread = thread::Builder::new()
-            .name("quorate-file-check".to_owned())
-            .spawn(run)?;
-        let queue = StopOnDrop(queue, thread.thread().clone());
+        let thread = Thread::spawn("quorate-file-check", Box::pin(run))?;
+        let queue = StopOnDrop(queue);
         Ok(Arc::new(Self {
             queue,
             ended,
@@ -114,7 +116,7 @@ impl FileChecker {
             due: Mutex::new(Some(Instant::now() + PAUSE)),
             result: Mutex::default(),
             failures: AtomicU64::new(0),
-            thread: self.queue.1.clone(),
+            changed: Arc::clone(&self.queue.0.changed),
             span: Span::current(),
         });
         let mut all = lock(&self.queue.0.directories);
@@ -141,14 +143,14 @@ impl Checked {
         };
         drop(checker.queue);
         let Err(_) = checker.ended.await else { return };
-        if checker.thread.join().is_err() {
+        if !checker.thread.join() {
             tracing::error!("the thread that checks the files panicked");
         }
     }
 }
 
 impl Queue {
-    fn run(&self) {
+    async fn run(&self) {
         while !self.stopping.load(Ordering::Acquire) {
             let all: Vec<_> = lock(&self.directories)
                 .iter()
@@ -160,9 +162,10 @@ impl Queue {
             match due.min_by_key(|(at, _)| *at) {
                 Some((at, one)) if at <= Instant::now() => one.span.in_scope(|| self.check(&one)),
                 // A directory that is added meanwhile is due later than this.
-                next => thread::park_timeout(next.map_or(PAUSE, |(at, _)| {
-                    at.saturating_duration_since(Instant::now())
-                })),
+                next => {
+                    let pause = next.map_or(PAUSE, |(at, _)| at - Instant::now());
+                    wait_for(pause, self.changed.notified()).await;
+                }
             }
         }
     }
@@ -174,7 +177,8 @@ impl Queue {
         };
         let pace = |bytes: usize| {
             // Stopping interrupts this.
-            thread::park_timeout(Duration::from_secs(1) * bytes as u32 / BYTES_PER_SECOND);
+            let pause = Duration::from_secs(1) * bytes as u32 / BYTES_PER_SECOND;
+            block_for(pause, self.changed.notified());
             !self.stopping.load(Ordering::Acquire) && lock(&directory.disk).is_some()
         };
         let damaged = match scrub(&disk, pace) {
@@ -199,7 +203,7 @@ impl Queue {
             directory.failures.fetch_add(1, Ordering::Relaxed);
             (directory.on_damage)();
         }
-        let completed = Some(SystemTime::now());
+        let completed = Some(UNIX_EPOCH + unix_time());
         *lock(&directory.result) = FileCheck { completed, damaged };
     }
 }
@@ -233,7 +237,7 @@ impl LastCheck {
             if let Some(due) = &mut *lock(&directory.due) {
                 *due = Instant::now().min(*due);
             }
-            directory.thread.unpark();
+            directory.changed.notify_one();
         }
     }
 }

@@ -18,7 +18,7 @@ use quorate_transport::{ConnectionId, Frame, Transport};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::runtime::clock::Clocks;
-use crate::runtime::park::lock;
+use crate::runtime::lock;
 
 /// Interval of the repetitions.
 const EVERY: Duration = Duration::from_millis(50);
@@ -86,6 +86,7 @@ impl Repeater {
     /// Starts the thread. A current-thread runtime gets none, because its clock and its sockets may be simulated.
     ///
     /// During a slow command, it calls `flush_journal` again and again.
+    #[allow(clippy::disallowed_methods, reason = "a simulation gets no thread")]
     pub(crate) fn start(
         transport: Transport,
         clocks: Clocks,

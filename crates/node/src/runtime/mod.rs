@@ -1,21 +1,27 @@
 //! Means of the process that logs and hosts use: clocks, threads, disks, links and memory.
+//!
+//! A simulation replaces what lies below `clock`, `system`, `files`, `threads` and `tasks`.
 
 pub(crate) mod any_disk;
 pub(crate) mod background;
 pub(crate) mod buffers;
 pub(crate) mod clock;
 pub(crate) mod file_check;
+pub(crate) mod files;
 pub(crate) mod gather;
 pub(crate) mod heartbeats;
 pub(crate) mod lane_limits;
 pub(crate) mod links;
 pub(crate) mod memory;
 pub(crate) mod on_demand;
-pub(crate) mod park;
+#[cfg(feature = "simulation")]
+pub(crate) mod simulated;
 pub(crate) mod system;
 pub mod tasks;
+pub(crate) mod threads;
 
 use std::pin::Pin;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tracing::Span;
 
@@ -23,6 +29,11 @@ use crate::error::StartError;
 
 /// Future of a method of a trait object.
 pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Locks a mutex, also after a panic in another log.
+pub(crate) fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// Does work that blocks on the disk.
 pub(crate) async fn blocking<T: Send + 'static, E: Send + 'static>(

@@ -1,17 +1,17 @@
 //! Thread that runs only while it has work, so that idle logs have none.
 
 use std::sync::{Arc, Mutex};
-use std::thread::{Builder, JoinHandle};
 
 use tokio::sync::oneshot;
-use tracing::Span;
+use tracing::{Instrument, Span};
 
-use crate::runtime::park::lock;
+use crate::runtime::threads::Thread;
+use crate::runtime::{BoxFuture, lock};
 
 /// State of such a thread. It has a queue of its own.
 pub(crate) trait Work: Send + 'static {
     /// Works until no task has come for a while. Returns `false` if none will come any more.
-    fn run(&mut self) -> bool;
+    fn run(&mut self) -> BoxFuture<'_, bool>;
 
     fn has_tasks(&self) -> bool;
 }
@@ -19,7 +19,7 @@ pub(crate) trait Work: Send + 'static {
 pub(crate) struct OnDemand {
     name: &'static str,
     slot: Arc<Mutex<Slot>>,
-    thread: Option<JoinHandle<()>>,
+    thread: Option<Thread>,
     is_wanted: bool,
     span: Span,
 }
@@ -62,9 +62,8 @@ impl OnDemand {
         if slot.is_running {
             return;
         }
-        let (theirs, span) = (Arc::clone(&self.slot), self.span.clone());
-        let builder = Builder::new().name(self.name.to_owned());
-        self.thread = builder.spawn(move || span.in_scope(|| run(&theirs))).ok();
+        let work = run(Arc::clone(&self.slot)).instrument(self.span.clone());
+        self.thread = Thread::spawn(self.name, Box::pin(work)).ok();
         (slot.is_running, self.is_wanted) = (self.thread.is_some(), self.thread.is_none());
     }
 
@@ -77,19 +76,19 @@ impl OnDemand {
         };
         drop(idle);
         let _ = ended.await;
-        if self.thread.is_some_and(|thread| thread.join().is_err()) {
+        if self.thread.is_some_and(|thread| !thread.join()) {
             tracing::error!(thread = self.name, "a thread panicked");
         }
     }
 }
 
-fn run(slot: &Mutex<Slot>) {
-    let Some(mut work) = lock(slot).idle.take() else {
+async fn run(slot: Arc<Mutex<Slot>>) {
+    let Some(mut work) = lock(&slot).idle.take() else {
         return;
     };
-    while work.run() {
+    while work.run().await {
         // Whoever queues a task after this look finds that no thread runs.
-        let mut slot = lock(slot);
+        let mut slot = lock(&slot);
         if !work.has_tasks() && !slot.is_closed {
             (slot.idle, slot.is_running) = (Some(work), false);
             return;

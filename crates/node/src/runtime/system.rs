@@ -1,4 +1,5 @@
 //! Facts about the host that each operating system tells in its own way.
+#![allow(clippy::disallowed_methods, reason = "this is the seam")]
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,6 +8,8 @@ use std::time::Duration;
 use quorate_host::Environment;
 
 use crate::runtime::clock::unix_time;
+#[cfg(feature = "simulation")]
+use crate::runtime::simulated::Process;
 
 /// Reads the wall clock and the boot of the host, and draws a seed.
 pub(crate) fn environment() -> Environment {
@@ -14,7 +17,11 @@ pub(crate) fn environment() -> Environment {
 }
 
 /// Draws a random number. The standard library seeds its hashers from the operating system.
-pub(crate) fn random() -> u64 {
+pub fn random() -> u64 {
+    #[cfg(feature = "simulation")]
+    if let Some(process) = Process::current() {
+        return process.random();
+    }
     RandomState::new().hash_one(unix_time())
 }
 
@@ -31,6 +38,10 @@ pub(crate) fn suspended() -> Duration {
 
 /// Returns an id of the current boot of the host, or `None` if the system does not tell one.
 fn boot() -> Option<u64> {
+    #[cfg(feature = "simulation")]
+    if let Some(process) = Process::current() {
+        return Some(process.boot);
+    }
     let uuid = os::boot_uuid()?;
     let digits: String = uuid.chars().filter(char::is_ascii_hexdigit).collect();
     let id = u128::from_str_radix(&digits, 16).ok()?;

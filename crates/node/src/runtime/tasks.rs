@@ -2,6 +2,9 @@
 //!
 //! Tokio's own functions are compiled to 4 kB for each closure, and twice that for each future.
 //! These cost two allocations instead, so they are for all tasks but those of each command.
+//!
+//! This is also the seam for work that blocks. In a simulation, that is a task behind a delay.
+#![allow(clippy::disallowed_methods, reason = "this is the seam")]
 
 use std::any::Any;
 use std::marker::PhantomData;
@@ -11,6 +14,7 @@ use std::task::{Context, Poll};
 use tokio::task::{JoinError, JoinHandle};
 
 use super::BoxFuture;
+use super::threads::{before_disk, is_simulated};
 
 type AnyOutput = Box<dyn Any + Send>;
 
@@ -49,9 +53,43 @@ pub fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) 
 /// Does what [`tokio::task::spawn_blocking`] does.
 pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Spawned<T> {
     fn start(work: Box<dyn FnOnce() -> AnyOutput + Send>) -> JoinHandle<AnyOutput> {
+        if is_simulated() {
+            return tokio::spawn(delayed(work));
+        }
         tokio::task::spawn_blocking(work)
     }
     Spawned::of(start(Box::new(|| Box::new(work()))))
+}
+
+/// Does the same within a set of tasks.
+#[cfg(feature = "embedded")]
+pub(crate) fn spawn_blocking_in<T: Send + 'static>(
+    tasks: &mut tokio::task::JoinSet<T>,
+    work: impl FnOnce() -> T + Send + 'static,
+) {
+    if is_simulated() {
+        tasks.spawn(delayed(work));
+    } else {
+        tasks.spawn_blocking(work);
+    }
+}
+
+/// Does the same for work that blocks, and also waits for other tasks.
+#[cfg(feature = "policy")]
+pub(crate) fn spawn_blocking_future<T: Send + 'static>(
+    work: impl Future<Output = T> + Send + 'static,
+) -> Spawned<T> {
+    if is_simulated() {
+        return spawn(work);
+    }
+    spawn_blocking(|| tokio::runtime::Handle::current().block_on(work))
+}
+
+fn delayed<T>(work: impl FnOnce() -> T + Send + 'static) -> BoxFuture<'static, T> {
+    Box::pin(async {
+        before_disk().await;
+        work()
+    })
 }
 
 /// Erases the type of a future, so that the tasks of a `JoinSet` share their code.

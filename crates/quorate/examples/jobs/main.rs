@@ -5,8 +5,9 @@
 mod operator;
 mod queue;
 mod queue_v1;
-
-use std::time::Duration;
+#[cfg(all(test, feature = "simulation"))]
+mod simulated;
+mod sweeper;
 
 use quorate::{Cluster, ClusterConfig, LogSpec, NodeId, Queryable};
 use tokio::io::{AsyncBufReadExt, BufReader, stdin};
@@ -38,24 +39,11 @@ async fn run<Q: Queryable + Default>(id: &str, port: &str, dir: &str, sweep: Q::
     let cluster = Cluster::start(config).await?;
     cluster.create::<Q>("jobs", LogSpec::default()).await?;
     tokio::select! {
-        ended = sweep_as_leader::<Q>(&cluster, sweep) => ended?,
+        ended = sweeper::sweep_as_leader::<Q>(&cluster, sweep) => ended?,
         ended = take_orders::<Q>(&cluster) => ended?,
     }
     cluster.shutdown().await;
     Ok(())
-}
-
-/// Returns abandoned jobs to the queue. Two sweepers would do no harm, so this needs no fence.
-async fn sweep_as_leader<Q: Queryable>(cluster: &Cluster, sweep: Q::Command) -> Result {
-    let jobs = cluster.log::<Q>("jobs").await?;
-    let mut leadership = cluster.leadership("jobs").await?;
-    loop {
-        leadership.wait_for(Option::is_some).await?;
-        if let Err(error) = jobs.execute(&sweep).await {
-            eprintln!("cannot sweep: {error}");
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
 }
 
 /// Answers each line of the operator once the cluster has settled.

@@ -14,6 +14,7 @@ mod migrations;
 mod ports;
 mod random;
 mod second_rules;
+mod simulated;
 #[path = "../../examples/tenants.rs"]
 #[allow(dead_code, unreachable_pub, reason = "it is a program of its own")]
 mod tenants;

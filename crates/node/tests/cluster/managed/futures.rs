@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::task::unconstrained;
 use tokio::time::{sleep, timeout};
 
-use super::clients::{connect, create, cut_off};
+use super::clients::{connect, create};
 use super::{PATIENCE, Sum, add, eventually, soon};
 
 /// Returns a cluster, and clients of its one log on host 1 and outside.
@@ -217,18 +217,4 @@ async fn short_timeouts_get_past_a_host_that_is_not_heard() {
     };
     eventually(async || timeout(Duration::from_secs(1), calls()).await.is_ok()).await;
     hosts.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_idle_client_reads_at_the_present_level_of_the_policy() {
-    let (cluster, [writer, idle]) = start(3, "raft/push/quorum/local").await;
-    idle.query(&()).await.unwrap();
-    cluster
-        .host(3)
-        .set_policy("a", "raft".parse().unwrap())
-        .await
-        .unwrap();
-    cut_off(&cluster, 3);
-    let written = add(&writer, 1).await;
-    assert_eq!(idle.query(&()).await.unwrap().reply, written);
 }

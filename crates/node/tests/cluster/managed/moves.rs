@@ -1,7 +1,6 @@
 //! Logs that change their hosts.
 
-use quorate_core::Position;
-use quorate_node::{ClusterClient, ClusterEnd, HostState};
+use quorate_node::{ClusterEnd, HostState};
 
 use super::*;
 
@@ -63,40 +62,6 @@ async fn a_moved_paxos_log_serves_without_its_old_host_and_a_new_voter() {
         .await;
     hosts.kill_host(4).await;
     assert_eq!(add(&log, 1).await, 6);
-    hosts.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_session_and_a_feed_follow_their_log_to_three_other_hosts() {
-    let mut hosts = Hosts::start(6).await;
-    let spec = spec("raft").hosts([4, 5, 6].map(NodeId));
-    hosts[1].create::<Sum>("a", spec).await.unwrap();
-    let client = ClusterClient::connect(hosts[4].client_address())
-        .await
-        .unwrap();
-    let log = client.log::<Sum>("a").await.unwrap();
-    let (mut feed, mut total) = (log.feed(Position(1)), 0);
-    let mut step = async |amount| {
-        total += amount;
-        assert_eq!(add(&log, amount).await, total);
-        assert_eq!(feed.next().await.unwrap().command, amount);
-    };
-    step(1).await;
-    let idle = client.log::<Sum>("a").await.unwrap();
-    hosts[2].move_to("a", &[1, 2, 3].map(NodeId)).await.unwrap();
-    let began = Instant::now();
-    for amount in 2.. {
-        step(amount).await;
-        if (4..=6).all(|id| !hosts.has_files(id, 1)) {
-            break;
-        }
-        assert!(began.elapsed() < PATIENCE, "{}", hosts[1].health().await);
-    }
-    for id in 4..=6 {
-        hosts.stop_host(id).await;
-    }
-    step(0).await;
-    assert_eq!(add(&idle, 0).await, total);
     hosts.stop().await;
 }
 

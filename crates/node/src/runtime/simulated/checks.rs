@@ -1,0 +1,89 @@
+//! Checks of the state machines in every simulation.
+
+use std::collections::BTreeMap;
+
+use quorate_core::{ApplyContext, Position, StateMachine, Timestamp};
+use quorate_host::engine::CopyStatus;
+
+use super::{Process, name};
+use crate::error::LogFailure;
+
+const ADVICE: &str = "`apply` may depend only on the state, the command and its context, and not on \
+    the order of a `HashMap` or `HashSet`, a clock or chance. A snapshot has to hold each field of the state. \
+    A release that changes `apply` needs a new version";
+
+/// The first reply to each command, with the host that gave it.
+pub(super) type Replies = BTreeMap<Command, (u64, Vec<u8>)>;
+
+/// A log that loses writes uses their indexes again, so the index alone names no command.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Command {
+    position: Position,
+    time: Timestamp,
+    log: String,
+    checksum: u32,
+    /// A later program may encode an equal reply otherwise.
+    version: u16,
+}
+
+/// Checks that a command has the same `stored` reply wherever and whenever it is applied.
+pub(crate) fn check_reply(
+    machine: &impl StateMachine,
+    log: &str,
+    at: ApplyContext,
+    command: &[u8],
+    stored: &[u8],
+) {
+    let Some(process) = Process::current().filter(|_| machine.halted().is_none()) else {
+        return;
+    };
+    let key = Command {
+        position: at.position,
+        time: at.time,
+        log: log.to_owned(),
+        checksum: crc32c::crc32c(command),
+        version: machine.command_version(),
+    };
+    let mut replies = process.record.replies.borrow_mut();
+    let (host, first) = replies
+        .entry(key)
+        .or_insert_with(|| (process.id, stored.to_vec()));
+    if first == stored {
+        return;
+    }
+    let show = |bytes| match machine.read_stored_reply(bytes) {
+        Some(reply) => format!("{reply:?}"),
+        None => "a reply that cannot be decoded".to_owned(),
+    };
+    process.fail(&format!(
+        "replies {} to the command at index {} of log {log:?}, to which host-{host} has replied {}. {ADVICE}",
+        show(stored),
+        at.position,
+        show(first)
+    ));
+}
+
+/// Checks that a copy has no fault that a real cluster would only report, or repair.
+pub(crate) fn check_copy(log: &str, copy: &CopyStatus) {
+    let Some(process) = Process::current() else {
+        return;
+    };
+    if copy.differences > 0 || copy.differs_since.or(copy.undecided_since).is_some() {
+        process.fail(&format!(
+            "has another state of log {log:?} than the other hosts. {ADVICE}"
+        ));
+    } else if copy.is_unstorable {
+        process.fail(&format!(
+            "cannot decode its own snapshot of log {log:?}: check the attributes of serde on the state"
+        ));
+    }
+}
+
+/// Notes that a copy has found its files damaged or outdated.
+pub(crate) fn note_repair(failure: &LogFailure) {
+    if let Some(process) = Process::current().filter(|process| !process.is_dead()) {
+        let event = format!("{} repairs a copy: {failure}", name(process.id));
+        process.record.note(&event);
+        process.record.repairs.borrow_mut().push(event);
+    }
+}

@@ -1,0 +1,21 @@
+//! What lies below the seams in a [simulation](crate::simulation).
+
+mod checks;
+mod directory;
+mod process;
+mod record;
+
+pub(crate) use self::checks::{check_copy, check_reply, note_repair};
+pub(super) use self::directory::Directory;
+pub(crate) use self::process::Process;
+pub use self::record::Failure;
+pub(crate) use self::record::Record;
+
+/// Number of the first client. Hosts have lower ones.
+pub(crate) const FIRST_CLIENT: u64 = 101;
+
+/// Returns the name of a machine in messages and in the network.
+pub(crate) fn name(id: u64) -> String {
+    let kind = if id < FIRST_CLIENT { "host" } else { "client" };
+    format!("{kind}-{id}")
+}

@@ -1,0 +1,140 @@
+//! What lies below the seams for one process: its clock, its chance and its disk.
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::time::Duration;
+
+use quorate_core::Rng;
+use quorate_journal::{DiskFault, JournalSteps, MemDisk};
+use tokio::runtime::Handle;
+use tokio::task::yield_now;
+use tokio::time::{sleep, timeout};
+
+use super::name;
+use super::record::Record;
+
+thread_local! {
+    /// The processes of the simulation on this thread. Each has a runtime of its own.
+    static RUNNING: RefCell<Vec<(Handle, Rc<Process>)>> = const { RefCell::new(Vec::new()) };
+}
+
+pub(crate) struct Process {
+    pub(crate) id: u64,
+    pub(crate) boot: u64,
+    pub(crate) dir: PathBuf,
+    pub(crate) disk: MemDisk,
+    /// Longest time that a job waits for the disk.
+    pub(crate) disk_time: Cell<Duration>,
+    /// Its wall clock at the beginning of the simulation.
+    pub(crate) epoch: Duration,
+    pub(crate) rng: RefCell<Rng>,
+    pub(crate) record: Rc<Record>,
+    pub(crate) journals: RefCell<Vec<JournalSteps>>,
+    /// Number of the call of its disk in which it dies.
+    pub(crate) last_call: Cell<Option<u64>>,
+}
+
+impl Process {
+    /// Returns the process to which the calling task belongs, or `None` outside a simulation.
+    pub(crate) fn current() -> Option<Rc<Self>> {
+        let found = RUNNING.try_with(|running| {
+            let running = running.borrow();
+            running.first()?;
+            let id = Handle::try_current().ok()?.id();
+            let (_, process) = running.iter().find(|(runtime, _)| runtime.id() == id)?;
+            Some(Rc::clone(process))
+        });
+        found.ok()?
+    }
+
+    /// Lets all tasks of the current runtime belong to this process.
+    pub(crate) fn begin(self: &Rc<Self>) {
+        RUNNING.with_borrow_mut(|running| running.push((Handle::current(), Rc::clone(self))));
+    }
+
+    /// Ends the process. Destructors that run in `drop_tasks` still find it, but cannot write.
+    pub(crate) fn end(&self, drop_tasks: impl FnOnce()) {
+        self.disk.freeze();
+        self.last_call.set(Some(0));
+        let own = RUNNING.with_borrow(|running| {
+            running
+                .iter()
+                .find(|(_, process)| process.id == self.id)
+                .cloned()
+        });
+        let _context = own.as_ref().map(|(runtime, _)| runtime.enter());
+        drop_tasks();
+        self.journals.take();
+        RUNNING.with_borrow_mut(|running| running.retain(|(_, process)| process.id != self.id));
+    }
+
+    /// Lets the disk stop for good within a later call. The next call has the number 1.
+    pub(crate) fn die_in_call(&self, number: u64) {
+        self.last_call.set(Some(self.disk.calls() + number));
+        self.disk.fail_call(number, DiskFault::Crash);
+    }
+
+    /// Returns `true` once its disk has stopped. Its tasks still run to the end of that step.
+    pub(crate) fn is_dead(&self) -> bool {
+        self.last_call
+            .get()
+            .is_some_and(|last| self.disk.calls() >= last)
+    }
+
+    /// Fails the run, unless this process is dead and only sees the errors of its disk.
+    pub(crate) fn fail(&self, why: &str) {
+        if !self.is_dead() {
+            self.record.fail(format!("{} {why}", name(self.id)));
+        }
+    }
+
+    pub(crate) fn unix_time(&self) -> Duration {
+        self.epoch + self.record.look_at_clock()
+    }
+
+    pub(crate) fn random(&self) -> u64 {
+        let number = self.rng.borrow_mut().next();
+        if !self.is_dead() {
+            self.record.trace(number);
+        }
+        number
+    }
+
+    /// Waits for the disk of the current process, if there is one. Returns the time that it took.
+    pub(crate) async fn await_disk() -> Duration {
+        let draw = |process: Rc<Self>| {
+            let most = process.disk_time.get().as_millis() as u64;
+            Duration::from_millis(process.random() % (most + 1))
+        };
+        let time = Self::current().map(draw);
+        match time {
+            None => {}
+            Some(Duration::ZERO) => yield_now().await,
+            Some(time) => sleep(time).await,
+        }
+        time.unwrap_or_default()
+    }
+
+    /// Starts the task that stands for the thread of a journal.
+    pub(crate) fn run_journal(&self, steps: JournalSteps) {
+        self.journals.borrow_mut().push(steps.clone());
+        tokio::spawn(async move {
+            while let Some(pause) = steps.begin_pause() {
+                let _ = timeout(pause, poll_fn(|context| steps.poll_woken(context))).await;
+                steps.begin_step();
+                steps.step(Self::await_disk().await);
+            }
+        });
+    }
+
+    /// Does all that the journals have to do, at once.
+    pub(crate) fn complete_writes(&self) {
+        for steps in &*self.journals.borrow() {
+            while steps.begin_pause() == Some(Duration::ZERO) {
+                steps.step(Duration::ZERO);
+            }
+        }
+    }
+}

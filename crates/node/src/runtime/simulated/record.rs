@@ -1,0 +1,117 @@
+//! Time, events and verdict of one run.
+
+use std::cell::{Cell, RefCell};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::panic::resume_unwind;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use super::checks::Replies;
+
+/// Far more than the turns that all logs need within one step.
+const LOOKS_MAX: u32 = 200_000;
+
+thread_local! {
+    static CURRENT: RefCell<Weak<Record>> = const { RefCell::new(Weak::new()) };
+}
+
+/// Report of a run that has failed.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Failure {
+    /// A line for each fault and start.
+    pub events: String,
+    /// The seed, the time and the reason.
+    pub summary: String,
+}
+
+#[derive(Default)]
+pub(crate) struct Record {
+    now: Cell<Duration>,
+    /// Number of the looks at the wall clock since it has last moved. Each turn of a log takes one.
+    looks: Cell<u32>,
+    /// Hash of all that hosts have drawn and written, with the times.
+    trace: RefCell<DefaultHasher>,
+    events: RefCell<Vec<String>>,
+    /// The first failure. Later ones mostly follow from it.
+    failure: RefCell<Option<String>>,
+    pub(crate) repairs: RefCell<Vec<String>>,
+    pub(super) replies: RefCell<Replies>,
+}
+
+impl Record {
+    /// Begins the run on this thread.
+    pub(crate) fn begin() -> Rc<Self> {
+        let this = Rc::default();
+        CURRENT.set(Rc::downgrade(&this));
+        this
+    }
+
+    pub(crate) fn current() -> Option<Rc<Self>> {
+        CURRENT
+            .try_with(|current| current.borrow().upgrade())
+            .ok()?
+    }
+
+    pub(crate) fn now(&self) -> Duration {
+        self.now.get()
+    }
+
+    /// Returns the time for a host. Panics in place of a hang, if that never lets it pass.
+    pub(crate) fn look_at_clock(&self) -> Duration {
+        let looks = self.looks.replace(self.looks.get().saturating_add(1));
+        assert!(
+            looks != LOOKS_MAX,
+            "time stands still: a loop of calls has to sleep, because local calls take no virtual time"
+        );
+        self.now()
+    }
+
+    /// Sets the time. Leaves the test if the run has failed.
+    pub(crate) fn advance(&self, now: Duration) {
+        self.now.set(now);
+        self.looks.set(0);
+        if self.has_failed() {
+            resume_unwind(Box::new(()));
+        }
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failure.borrow().is_some()
+    }
+
+    pub(crate) fn trace(&self, what: impl Hash) {
+        (self.now(), what).hash(&mut *self.trace.borrow_mut());
+    }
+
+    /// Adds a line to the report of a failure.
+    pub(crate) fn note(&self, event: &str) {
+        tracing::info!("{event}");
+        let seconds = self.now().as_secs_f64();
+        self.events
+            .borrow_mut()
+            .push(format!("{seconds:>9.3} s  {event}\n"));
+    }
+
+    /// Fails the run at the end of this step.
+    pub(crate) fn fail(&self, why: String) {
+        self.failure.borrow_mut().get_or_insert(why);
+    }
+
+    /// Fails the run, and leaves the test.
+    pub(crate) fn abort(&self, why: String) -> ! {
+        self.fail(why);
+        resume_unwind(Box::new(()))
+    }
+
+    /// Returns the hash of the trace, or the events and the failure.
+    pub(crate) fn verdict(&self, seed: u64) -> Result<u64, Failure> {
+        let Some(why) = self.failure.take() else {
+            return Ok(self.trace.borrow().finish());
+        };
+        let events = self.events.borrow().concat();
+        let seconds = self.now().as_secs_f64();
+        let summary = format!("seed {seed} after {seconds:.3} s: {why}");
+        Err(Failure { events, summary })
+    }
+}

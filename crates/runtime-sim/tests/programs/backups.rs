@@ -1,0 +1,54 @@
+//! Backups in rare moments, which few seeds of the workload reach.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use quorate::ReadLevel::Linearizable;
+use quorate::simulation::{SimulatedHost, Simulation, simulate};
+use quorate::{Cluster, StateMachine};
+use tokio::task::spawn_local;
+
+use crate::hosts::{idle, put, start};
+use crate::queue::Queue;
+
+/// Starts a log on three hosts, and returns a fourth host without a copy.
+fn start_with_spare_host(world: &mut Simulation) -> SimulatedHost {
+    start(world, 3, "raft");
+    let spare = Rc::new(Cell::new(None));
+    let place = Rc::clone(&spare);
+    world.start(1, move |host: SimulatedHost| {
+        place.set(Some(host.clone()));
+        idle(host)
+    });
+    world.settle();
+    put(world, 4);
+    spare.take().expect("it has started")
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_backup_that_loses_its_source_leaves_the_former_file() {
+    simulate(0..6, |world| {
+        let path = start_with_spare_host(world).dir().join("backup");
+        let to = path.clone();
+        world.on(4, async move |cluster| {
+            cluster.backup("a", Linearizable, &to).await?;
+            spawn_local(
+                async move { while cluster.backup("a", Linearizable, &to).await.is_ok() {} },
+            );
+            Ok(())
+        });
+        (1..=3).for_each(|id| world.crash(id));
+        world.wait(Duration::from_secs(5));
+        let queue = world.on(4, async move |_| {
+            Ok(Cluster::read_backup(&path, "queue", |chunks| {
+                Ok(Queue::restore(chunks))
+            })??)
+        });
+        assert_eq!(queue.jobs.len(), 1);
+    });
+}

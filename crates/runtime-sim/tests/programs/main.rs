@@ -1,0 +1,16 @@
+//! Users' programs in the simulation. `cargo xtask ci` runs these tests optimised, with a seed for tokio.
+
+mod backups;
+mod bugs;
+mod disks;
+mod hosts;
+#[path = "../../../quorate/examples/jobs/simulated.rs"]
+mod jobs;
+#[path = "../../../quorate/examples/jobs/queue.rs"]
+mod queue;
+#[path = "../../../quorate/examples/jobs/queue_v1.rs"]
+mod queue_v1;
+#[path = "../../../quorate/examples/jobs/sweeper.rs"]
+mod sweeper;
+
+use quorate::simulation::Outcome as Result;

@@ -1,0 +1,36 @@
+//! A database in the simulation, where its folder is real and its log is not.
+
+use quorate::LogSpec;
+use quorate::simulation::simulate;
+use quorate_sqlite::{Database, Sqlite, params};
+
+#[test]
+fn a_row_outlives_a_stop_a_power_loss_and_a_lost_disk() {
+    simulate([0], |world| {
+        world.start(3, async |host| {
+            host.start(|config| config.machine_on_disk::<Sqlite>("sqlite"))
+                .await?;
+            Ok(())
+        });
+        world.on(1, async |cluster| {
+            let database = Database::new(cluster.create("acme", LogSpec::default()).await?);
+            database
+                .migrate(&["CREATE TABLE t (n); INSERT INTO t VALUES (7)"])
+                .await?;
+            Ok(())
+        });
+        world.settle();
+        world.lose_power(1);
+        world.stop(2);
+        world.wipe(3);
+        world.heal();
+        world.settle();
+        for id in 1..=3 {
+            let rows: Vec<(i64,)> = world.on(id, async |cluster| {
+                let database = Database::new(cluster.log("acme").await?);
+                Ok(database.query("SELECT n FROM t", params![]).await?)
+            });
+            assert_eq!(rows, [(7,)]);
+        }
+    });
+}
