@@ -1,4 +1,4 @@
-//! What clients were told about one log, and the checks of that. A broken promise panics.
+//! Answers that the clients of one log have got, and their checks. A broken promise panics.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

@@ -21,7 +21,7 @@ pub(crate) const KIND: &str = "list";
 const SECOND: Duration = Duration::from_secs(1);
 const FAULTS: Duration = Duration::from_secs(25);
 
-/// What all processes of a run share. It outlives their crashes.
+/// State that all processes of a run share. It outlives their crashes.
 pub(crate) struct Shared {
     pub(crate) hosts: u64,
     pub(crate) book: Rc<Book>,

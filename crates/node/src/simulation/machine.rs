@@ -43,7 +43,7 @@ pub(super) struct Machine {
     record: Rc<Record>,
 }
 
-/// What the next runtime of a machine does.
+/// Work for the next runtime of a machine.
 #[derive(Default)]
 struct Next {
     closes: Cell<OpenSockets>,

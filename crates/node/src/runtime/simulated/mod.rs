@@ -1,4 +1,4 @@
-//! What lies below the seams in a [simulation](crate::simulation).
+//! Stand-ins for the system in a [simulation](crate::simulation).
 
 mod checks;
 mod directory;

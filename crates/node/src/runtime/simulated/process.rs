@@ -1,4 +1,4 @@
-//! What lies below the seams for one process: its clock, its chance and its disk.
+//! Clock, chance and disk of one simulated process.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
