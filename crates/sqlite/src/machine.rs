@@ -13,6 +13,7 @@ use quorate::{
 
 use crate::build_name::BUILD_NAME;
 use crate::checksums::{DAMAGED, DatabaseChecksums, USUAL_PAGE_BYTES};
+use crate::disk_space::free_bytes;
 use crate::readers::Readers;
 use crate::rules::Rules;
 use crate::snapshot::{Snapshot, write_pages};
@@ -230,17 +231,6 @@ impl DiskMachine for Sqlite {
         vfs.unless_damaged(Ok(())).map_err(io::Error::other)?;
         closed::write(&vfs.file, &state, &vfs.checksums)
     }
-}
-
-#[cfg(unix)]
-fn free_bytes(file: &Path) -> Option<u64> {
-    let disk = rustix::fs::statvfs(file).ok()?;
-    disk.f_bavail.checked_mul(disk.f_frsize)
-}
-
-#[cfg(not(unix))]
-const fn free_bytes(_: &Path) -> Option<u64> {
-    None
 }
 
 impl fmt::Debug for Sqlite {

@@ -19,10 +19,12 @@ use tempfile::NamedTempFile;
 use crate::SqlError;
 use crate::checksums::DatabaseChecksums;
 use crate::connection::Connection;
+use crate::disk_space::free_bytes;
 use crate::files::folder_of;
 use crate::readers::View;
 use crate::rules::Rules;
 use crate::state::State;
+use crate::streamed_pages::StreamedPages;
 use crate::vfs::Vfs;
 
 const HEAD_BYTES: usize = 17;
@@ -36,8 +38,40 @@ pub struct Snapshot {
     source: Arc<Vfs>,
     state: State,
     head: Option<Bytes>,
-    /// The pages. They are copied at once, because the write-ahead log grows as long as a view is open.
-    copy: Option<CopiedPages>,
+    copy: Option<Pages>,
+}
+
+enum Pages {
+    /// The usual way, because the write-ahead log grows as long as a view is open.
+    Copied(CopiedPages),
+    Streamed(StreamedPages),
+}
+
+impl Pages {
+    fn new(view: View, source: &Arc<Vfs>) -> io::Result<Self> {
+        let size = source.checksums.pages.length() + source.checksums.wal.length();
+        // The copy must not take the room of the stored snapshot, or of other logs.
+        if free_bytes(&source.file).is_none_or(|free| free > 2 * size)
+            && let Ok(copy) = CopiedPages::new(&view, source)
+        {
+            return Ok(Self::Copied(copy));
+        }
+        StreamedPages::new(view, Arc::clone(source)).map(Self::Streamed)
+    }
+
+    fn length(&self) -> u64 {
+        match self {
+            Self::Copied(pages) => pages.vfs.checksums.pages.length(),
+            Self::Streamed(pages) => pages.length,
+        }
+    }
+
+    fn read(&mut self, bytes_max: usize) -> io::Result<Bytes> {
+        match self {
+            Self::Copied(pages) => pages.read(bytes_max),
+            Self::Streamed(pages) => pages.read(bytes_max),
+        }
+    }
 }
 
 /// File with the pages of a snapshot. It has checksums, too, or its damage would reach other hosts.
@@ -53,15 +87,7 @@ impl CopiedPages {
         let file = NamedTempFile::new_in(folder_of(&source.file))?;
         let checksums = DatabaseChecksums::new(source.checksums.page_bytes());
         let vfs = Vfs::new(file.path().into(), checksums)?;
-        let mut target = Connection::open(&vfs, false).map_err(io::Error::other)?;
-        // A defensive connection insists on a journal.
-        let unguarded = target
-            .raw
-            .set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, false);
-        unguarded.map_err(io::Error::other)?;
-        let copied = copy_pages(&view.connection.raw, &mut target.raw);
-        source.unless_damaged(Ok(())).map_err(io::Error::other)?;
-        copied.map(|()| Self {
+        copy_view(view, source, &vfs).map(|()| Self {
             file,
             vfs,
             offset: 0,
@@ -88,11 +114,10 @@ impl Snapshot {
         }
     }
 
-    fn copy(&mut self) -> io::Result<&mut CopiedPages> {
+    fn copy(&mut self) -> io::Result<&mut Pages> {
         if let Some(view) = self.view.take() {
-            let copy = CopiedPages::new(&view.map_err(io::Error::other)?, &self.source)?;
-            let numbers =
-                [self.state.digest, copy.vfs.checksums.pages.length()].map(u64::to_le_bytes);
+            let copy = Pages::new(view.map_err(io::Error::other)?, &self.source)?;
+            let numbers = [self.state.digest, copy.length()].map(u64::to_le_bytes);
             let (version, state) = match self.state.rules {
                 Rules::First => (1, Vec::new()),
                 Rules::Second => (2, self.state.encode()),
@@ -122,9 +147,22 @@ impl SnapshotSource for Snapshot {
         // A snapshot that just ended here would be stored as a whole one.
         let chunk = self
             .read(bytes_max)
-            .expect("the disk reads the file that it has just written");
+            .expect("the disk reads what it has just written or read");
         (!chunk.is_empty()).then_some(chunk)
     }
+}
+
+/// Copies the state of a view into the empty database of `target`.
+pub(crate) fn copy_view(view: &View, source: &Vfs, target: &Arc<Vfs>) -> io::Result<()> {
+    let mut target = Connection::open(target, false).map_err(io::Error::other)?;
+    // A defensive connection insists on a journal.
+    let unguarded = target
+        .raw
+        .set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, false);
+    unguarded.map_err(io::Error::other)?;
+    let copied = copy_pages(&view.connection.raw, &mut target.raw);
+    source.unless_damaged(Ok(())).map_err(io::Error::other)?;
+    copied
 }
 
 /// Copies a database page by page into an empty one.
@@ -176,4 +214,27 @@ pub(crate) fn write_pages(
         return Err(invalid("the snapshot is incomplete"));
     }
     Ok((state, checksums))
+}
+
+#[test]
+fn streamed_pages_equal_copied_ones() -> Result<(), Box<dyn std::error::Error>> {
+    // The larger ones exceed SQLite's cache.
+    for (page_bytes, blob_bytes) in [(4096, 0), (512, 3_000_000), (65536, 5_000_000)] {
+        let folder = tempfile::tempdir()?;
+        let file = folder.path().join("db");
+        rusqlite::Connection::open(&file)?.execute_batch(&format!(
+            "PRAGMA page_size = {page_bytes}; PRAGMA journal_mode = WAL; \
+             CREATE TABLE t AS SELECT randomblob({blob_bytes})"
+        ))?;
+        let checksums = DatabaseChecksums::of_file(&file)?;
+        let source = Vfs::new(file, checksums)?;
+        let view = crate::readers::Readers::new(Arc::clone(&source)).view()?;
+        let mut copied = CopiedPages::new(&view, &source)?;
+        let mut streamed = StreamedPages::new(view, source)?;
+        assert!(streamed.length > blob_bytes);
+        for _ in 0..streamed.length / 10_000 + 2 {
+            assert_eq!(streamed.read(10_000)?, copied.read(10_000)?);
+        }
+    }
+    Ok(())
 }

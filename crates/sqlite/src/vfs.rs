@@ -13,8 +13,9 @@
 use std::cell::{Cell, UnsafeCell};
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::SyncSender;
+use std::sync::{Arc, OnceLock};
 use std::{io, ptr, slice};
 
 use quorate::Timestamp;
@@ -24,6 +25,7 @@ use rusqlite::ffi::{self, SQLITE_OK, sqlite3_file, sqlite3_io_methods, sqlite3_v
 use crate::SqlError;
 use crate::checksums::{Checksums, DAMAGED, DatabaseChecksums, RawFile};
 use crate::error::on_failed_write;
+use crate::streamed_pages::Written;
 
 /// SQLite's own VFS. `unix-excl` keeps other processes out, and saves the system calls for locks.
 const BASE: &CStr = if cfg!(unix) { c"unix-excl" } else { c"win32" };
@@ -67,6 +69,8 @@ pub(crate) struct Vfs {
     name: CString,
     pub(crate) file: PathBuf,
     pub(crate) checksums: DatabaseChecksums,
+    /// If set, it gets all writes in place of the files.
+    pub(crate) diverted: OnceLock<SyncSender<Written>>,
     is_damaged: AtomicBool,
 }
 
@@ -103,6 +107,7 @@ impl Vfs {
             name,
             file,
             checksums,
+            diverted: OnceLock::new(),
             is_damaged: false.into(),
         });
         // SAFETY: It stays at this address until `drop` unregisters it. The call cannot fail once
@@ -321,7 +326,13 @@ unsafe extern "C" fn write(
         let data = slice::from_raw_parts(start.cast(), length.unsigned_abs() as usize);
         (&*file.cast::<OpenFile>(), data)
     };
-    file.checked(|checksums| checksums.write(file, offset.unsigned_abs(), data))
+    let offset = offset.unsigned_abs();
+    if let Some(pages) = file.vfs.diverted.get() {
+        let data = data.to_vec().into();
+        let sent = pages.send(Written::Page { offset, data });
+        return sent.map_or(ffi::SQLITE_IOERR_WRITE, |()| SQLITE_OK);
+    }
+    file.checked(|checksums| checksums.write(file, offset, data))
 }
 
 unsafe extern "C" fn truncate(file: *mut sqlite3_file, length: i64) -> c_int {
