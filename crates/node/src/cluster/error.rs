@@ -28,6 +28,9 @@ pub enum ClusterError {
     /// replacing restore.
     #[error("it is not known whether the order was or will be carried out: look at the catalog")]
     Unknown,
+    /// The log was created, but a later step of the call has failed.
+    #[error("the log exists, but: {0}")]
+    Incomplete(Box<Self>),
     /// This host has ended.
     #[error("this host of the cluster has ended")]
     Stopped,
@@ -61,13 +64,18 @@ impl ClusterError {
             Self::Stopped => ErrorKind::Stopped,
             Self::Backup { .. } | Self::Host(_) => ErrorKind::Io,
             Self::Log(error) => error.kind(),
+            Self::Incomplete(error) => error.kind(),
         }
     }
 
     /// Returns `true` if the order may have taken effect, or may still do so.
     pub const fn may_have_applied(&self) -> bool {
         match self {
-            Self::Unknown | Self::TimedOut(_) | Self::Stopped | Self::Promotion(_) => true,
+            Self::Unknown
+            | Self::TimedOut(_)
+            | Self::Stopped
+            | Self::Promotion(_)
+            | Self::Incomplete(_) => true,
             Self::Log(error) => error.may_have_applied(),
             _ => false,
         }
@@ -77,6 +85,15 @@ impl ClusterError {
     /// before you repeat a drop or a restore.
     pub const fn is_retryable(&self) -> bool {
         self.kind().is_retryable()
+    }
+
+    /// Returns the error of a call that has created its log before it met this one.
+    pub(super) fn after_creation(self) -> Self {
+        if self.may_have_applied() {
+            self
+        } else {
+            Self::Incomplete(self.into())
+        }
     }
 }
 

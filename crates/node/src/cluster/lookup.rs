@@ -60,6 +60,7 @@ impl Cluster {
                     && log.replaces.is_none()
                     && has_read_copies
             };
+            let mut has_created = false;
             loop {
                 // A log that exists is also found while the catalog has no quorum.
                 let id = match self.look_up(name, until).await? {
@@ -68,13 +69,20 @@ impl Cluster {
                         self.check_read_copies(&spec).await?;
                         let create = Order::create(name, kind, spec.clone());
                         let id = LogId::new(self.order(vec![create]).await?);
-                        self.add_read_copies(id, &spec).await?;
+                        has_created = true;
+                        self.add_read_copies(id, &spec)
+                            .await
+                            .map_err(ClusterError::after_creation)?;
                         id
                     }
                 };
                 match self.once_it_serves(name, id, Some(self.deadline())).await {
                     Err(ClusterError::NotFound(_) | ClusterError::Log(ClientError::Gone))
                         if self.is_replaced(name, id, until).await? => {}
+                    Err(
+                        error @ (ClusterError::NotFound(_) | ClusterError::Log(ClientError::Gone)),
+                    ) => return Err(error),
+                    Err(error) if has_created => return Err(error.after_creation()),
                     Err(error) => return Err(error),
                     Ok(client) => {
                         // In a new cluster, the first commands must not race with the switch.

@@ -180,7 +180,7 @@ impl Cluster {
             ))),
             // The former log is gone by now, so a repeated call would replace the new one.
             Err(error) if replaces && error.is_retryable() => Err(ClusterError::Unknown),
-            outcome => outcome,
+            outcome => outcome.map_err(ClusterError::after_creation),
         }
     }
 

@@ -17,6 +17,8 @@ use crate::runtime::system::random;
 
 /// Longest wait for the snapshots before a stop.
 const SNAPSHOTS_MAX: Duration = Duration::from_secs(5);
+/// Number of them that are taken together. Each has a thread.
+const SNAPSHOTS_AT_ONCE: usize = 32;
 
 type Configure = Box<dyn Fn(ClusterConfig) -> ClusterConfig + Send + Sync>;
 
@@ -163,9 +165,15 @@ impl Cluster {
             open.map(|copy| Arc::clone(&copy.node)).collect::<Vec<_>>()
         });
         let copies = copies.await.unwrap_or_default();
-        let snapshots = join_all(copies.iter().map(|copy| copy.take_snapshot()));
-        // A copy may hang, or wait for others.
-        let _ = timeout(SNAPSHOTS_MAX, snapshots).await;
+        for some in copies.chunks(SNAPSHOTS_AT_ONCE) {
+            let snapshots = join_all(some.iter().map(|copy| copy.take_snapshot()));
+            // A copy may hang, or wait for others.
+            if timeout(SNAPSHOTS_MAX, snapshots).await.is_err() {
+                tracing::warn!(
+                    "a copy stops without a new snapshot, so its next start does not test one"
+                );
+            }
+        }
         self.shutdown().await;
     }
 
