@@ -108,7 +108,7 @@ impl<S: StateMachine> Calls<S> {
     async fn other_call(&self, call: Call, body: Bytes) -> Answer {
         let node = &self.node;
         match call {
-            Call::Hello { .. } | Call::To(_) | Call::Find | Call::Query { .. } => {
+            Call::Hello { .. } | Call::To(_) | Call::Find | Call::Cancel | Call::Query { .. } => {
                 Err(RequestError::UNDECODABLE)
             }
             Call::Open { ttl } => Ok((node.open_session(ttl).await?.0, Bytes::new())),

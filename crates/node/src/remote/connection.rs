@@ -127,11 +127,25 @@ struct Pending {
 }
 
 /// Removes a request from [`Pending`] when its caller no longer waits.
-struct Waiting<'a>(&'a Mutex<Pending>, Ticket);
+struct Waiting<'a> {
+    connection: &'a Connection,
+    ticket: Ticket,
+    is_query: bool,
+}
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        lock(self.0).answers.take(self.1);
+        let unanswered = lock(&self.connection.pending).answers.take(self.ticket);
+        if unanswered.is_none() || !self.is_query {
+            return;
+        }
+        let cancel = Request {
+            to: None,
+            call: Call::Cancel,
+            body: Bytes::new(),
+        };
+        // If the socket is that far behind, the query only runs in vain.
+        let _ = self.connection.requests.try_send((self.ticket, cancel));
     }
 }
 
@@ -345,10 +359,14 @@ impl Connection {
             if pending.ended.is_some() {
                 return Err(NO_ANSWER);
             }
-            Waiting(&self.pending, pending.answers.insert(sender))
+            Waiting {
+                connection: self,
+                ticket: pending.answers.insert(sender),
+                is_query: matches!(request.call, Call::Read { .. } | Call::Query { .. }),
+            }
         };
         // If the connection has ended, its task drops the sender of the answer.
-        enqueue(&self.requests, (waiting.1, request.clone())).await;
+        enqueue(&self.requests, (waiting.ticket, request.clone())).await;
         let answer = answer.await;
         // Whoever had its sender has removed the request.
         std::mem::forget(waiting);

@@ -73,6 +73,9 @@ pub(crate) enum Call {
     /// The answer is zero and the reason for which the state machine has halted, which is empty if it
     /// has not. [`RequestError`] has no room for that.
     WhyHalted,
+    /// Has the id of a query whose caller has gone, and gets no answer. Older programs refuse it as
+    /// undecodable.
+    Cancel,
 }
 
 /// One history of one log of a cluster.

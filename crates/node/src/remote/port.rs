@@ -1,5 +1,6 @@
 //! Port on which a member accepts clients, and their connections.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::panic::AssertUnwindSafe;
@@ -13,7 +14,7 @@ use quorate_core::RequestError;
 use quorate_transport::{ChannelReader, ChannelWriter, ClientListener, IncomingCall};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::calls::{Calls, Service};
@@ -268,6 +269,7 @@ impl Connection {
     ) -> io::Result<()> {
         timeout(HELLO_MAX, self.greet(&mut reader, &answers)).await??;
         let mut requests = JoinSet::new();
+        let mut running = BTreeMap::<u64, AbortHandle>::new();
         let mut waiting = JoinSet::new();
         // A command only waits for its log, which is not worth a task.
         let mut commands = FuturesUnordered::new();
@@ -286,6 +288,10 @@ impl Connection {
                 never = drive(&mut commands) => match never {},
             };
             let (id, request) = split(&payload).ok_or(ErrorKind::InvalidData)?;
+            if let Some((Call::Cancel, _)) = request {
+                running.remove(&id).inspect(AbortHandle::abort);
+                continue;
+            }
             let mut accepted = self.accept(request.and_then(Request::read));
             while requests
                 .try_join_next()
@@ -311,7 +317,11 @@ impl Connection {
                 commands.push(AssertUnwindSafe(answering).catch_unwind());
             } else {
                 let this = Arc::clone(self);
-                requests.spawn(async move { drop(slot.send(this.answer(id, accepted).await)) });
+                if running.len() > 2 * requests.len() {
+                    running.retain(|_, task| !task.is_finished());
+                }
+                let answering = async move { drop(slot.send(this.answer(id, accepted).await)) };
+                running.insert(id, requests.spawn(answering));
             }
         }
     }
