@@ -142,6 +142,8 @@ pub use ranges::Ranges;
 #[allow(deprecated, reason = "former names")]
 pub use renamed::*;
 #[doc(hidden)]
+pub use replica::LastSegment;
+#[doc(hidden)]
 pub use replica::SessionLimits;
 #[doc(hidden)]
 pub use replica::joined_head;

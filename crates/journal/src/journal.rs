@@ -154,6 +154,18 @@ impl<D: Disk> Journal<D> {
             && tail.is_none_or(|tail| tail.offset + self.batch.bytes <= tail.capacity / 4 * 3)
     }
 
+    /// Returns the size of the current segment and of its free part, in bytes.
+    pub(crate) fn tail_space(&self) -> (u64, u64) {
+        let store = self.store.as_ref().filter(|_| !self.blocked);
+        store.map_or((0, 0), |store| {
+            let tail = &store.segments.tail;
+            (
+                tail.capacity,
+                tail.capacity - tail.offset - self.batch.bytes,
+            )
+        })
+    }
+
     /// Allocates the space of the spare segment, unless that is done or has failed.
     ///
     /// Call it between [`append`](Self::append) and [`sync`](Self::sync). Then a full disk is known before any record of

@@ -65,6 +65,10 @@ struct Shared {
     /// `false` if a simulation tells that duration.
     measures_syncs: bool,
     has_reserve: AtomicBool,
+    /// Size of the current segment.
+    tail_bytes: AtomicU64,
+    /// Its free part, or zero while records wait for space.
+    tail_free: AtomicU64,
     /// Size of the spare segment, or zero while the disk is full.
     spare_bytes: AtomicU64,
 }
@@ -130,6 +134,10 @@ impl Shared {
     fn note_space<D: Disk>(&self, journal: &Journal<D>, is_held: bool) {
         let has_reserve = !is_held && journal.has_reserve();
         self.has_reserve.store(has_reserve, Ordering::Release);
+        let (capacity, free) = journal.tail_space();
+        self.tail_bytes.store(capacity, Ordering::Relaxed);
+        self.tail_free
+            .store(if is_held { 0 } else { free }, Ordering::Relaxed);
         let bytes = journal.spare_bytes().unwrap_or_default();
         self.spare_bytes.store(bytes, Ordering::Release);
     }
@@ -190,6 +198,8 @@ impl JournalThread {
             sync_us: AtomicU64::new(0),
             measures_syncs,
             has_reserve: AtomicBool::new(journal.has_reserve()),
+            tail_bytes: journal.tail_space().0.into(),
+            tail_free: journal.tail_space().1.into(),
             spare_bytes: AtomicU64::new(journal.spare_bytes().unwrap_or_default()),
         });
         let shared_journal = Arc::new(Mutex::new(SharedJournal {
@@ -334,6 +344,20 @@ impl JournalThread {
     /// It tells of a full disk before [`JournalEvent::Durable`] reports a record of the last segment.
     pub fn spare_bytes(&self) -> Option<u64> {
         Some(self.shared.spare_bytes.load(Ordering::Acquire)).filter(|bytes| *bytes > 0)
+    }
+
+    /// Returns the last segment whose space is allocated.
+    #[doc(hidden)]
+    pub fn last_segment(&self) -> quorate_core::LastSegment {
+        // First, so that a record which leaves the queue meanwhile counts twice, and not never.
+        let queued = self.shared.bytes.load(Ordering::Acquire);
+        let spare = self.spare_bytes();
+        quorate_core::LastSegment {
+            capacity: spare.unwrap_or(self.shared.tail_bytes.load(Ordering::Relaxed)),
+            free: spare.unwrap_or(self.shared.tail_free.load(Ordering::Relaxed)),
+            queued,
+            is_final: spare.is_none(),
+        }
     }
 
     /// Writes and syncs the queued records, ends the thread, and returns the last record.

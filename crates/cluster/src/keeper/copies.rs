@@ -332,7 +332,9 @@ impl Keeper {
     ///
     /// Other voters expose an older copy before it can serve. A sole voter asks nobody.
     fn is_trusted(&mut self, id: CopyId, log: &Log, copy: &CopyState, state: &LogState) -> bool {
-        let is_alone = state.is_sole_voter(self.id()) && !state.is_returning;
+        // One that stores further voters finds them when it takes the lead, before it serves.
+        let asks_others = state.is_returning || state.copy.is_gaining_voters;
+        let is_alone = state.is_sole_voter(self.id()) && !asks_others;
         if is_alone && !self.copies[&id].is_trusted {
             match self.judge_sole_voter(id, log, state) {
                 SoleVoter::Present => {}

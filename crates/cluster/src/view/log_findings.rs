@@ -132,6 +132,7 @@ impl Case<'_> {
         }
         let about = cause.subject(self.copy.log);
         let level = match goal {
+            None if matches!(cause, Cause::Copy(_, Trouble::Slow { .. })) => Level::Note,
             Some(Goal::Service) => Level::Down,
             Some(Goal::Leader | Goal::Balance) => Level::Note,
             Some(Goal::Hosts | Goal::Zones) if self.health.is_changing => Level::Note,

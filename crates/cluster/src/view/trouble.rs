@@ -61,6 +61,9 @@ pub enum Trouble {
         former: String,
         present: String,
     },
+    Slow {
+        kind: String,
+    },
 }
 
 impl Trouble {
@@ -106,6 +109,7 @@ impl Trouble {
             copy.is_member_memory_full.then_some(Self::MemberMemoryFull),
             copy.slows_writes_for
                 .map(|laggard| Self::SlowsWrites { laggard }),
+            copy.slow_kind.clone().map(|kind| Self::Slow { kind }),
         ];
         all.into_iter().flatten().collect()
     }

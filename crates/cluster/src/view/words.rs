@@ -85,6 +85,9 @@ table! {
     Self::BuildChanged { former, present } => "build_changed",
         "the copy on {hosts} takes complete snapshots, as {present} has replaced {former}",
         step: "wait until {hosts} has taken them, before you stop another host";
+    Self::Slow { kind } => "slow_machine",
+        "a slow command or query of {kind:?} has held up other work on {hosts}",
+        step: "set `MAY_BE_SLOW` in the machine {kind:?}";
     Self::Undecodable => "undecodable",
         "it cannot save its state on {hosts}, because the type does not decode what it has encoded",
         step: "correct the serde attributes of the state, and restart {hosts} with that program";

@@ -38,6 +38,7 @@ mod panicked;
 mod parcel;
 mod read;
 mod receive;
+mod reserve;
 mod rest;
 mod saves;
 mod seal;
@@ -73,6 +74,7 @@ use self::member::returning::Returning;
 pub use self::parcel::ReplicaMessage;
 pub use self::read::level::{ReadLevel, ReadOptions, ReadStamp, UnknownReadLevel};
 use self::read::rounds::Reads;
+pub use self::reserve::LastSegment;
 use self::saves::Saves;
 #[doc(hidden)]
 pub use self::session::table::SessionLimits;
@@ -124,6 +126,7 @@ pub struct Replica<L: ReplicatedLog, S: StateMachine> {
     early_commits: EarlyCommits,
     versions: Versions,
     disks: space::Disks,
+    reserve: reserve::Reserve,
     rest: rest::Rest<L::Message>,
     crowd: crowd::Crowd,
     sealing: seal::Sealing<L::Message>,
@@ -201,6 +204,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             early_commits: EarlyCommits::default(),
             versions: Versions::default(),
             disks: space::Disks::default(),
+            reserve: reserve::Reserve::default(),
             rest: rest::Rest::default(),
             crowd: crowd::Crowd::default(),
             sealing: seal::Sealing::default(),

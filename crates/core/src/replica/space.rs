@@ -15,6 +15,7 @@ use core::time::Duration;
 
 use super::Replica;
 use super::event::{Clock, Effects};
+use super::reserve::has_commands;
 use super::write::Proposal;
 use crate::parts::MemberMap;
 use crate::{
@@ -289,11 +290,48 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         (exceeds || lags) && self.leads() && !self.disk_space(now).stops_all()
     }
 
+    /// Returns `true` if this leader refuses a batch for lack of space.
+    pub(super) fn lacks_space_for(&self, now: Instant, batch: &Batch) -> bool {
+        let space = self.disk_space(now);
+        (space.stops_all() && self.adds_data(batch))
+            || (space.is_quorum_full && self.would_use_last_reserve(now, batch))
+    }
+
+    /// Returns `true` if this leader, or a member of each quorum, has no room for any command.
+    fn would_use_last_reserve(&self, now: Instant, batch: &Batch) -> bool {
+        let needed = self.disks.unwritten.weight + batch.weight();
+        let fits = |room: Option<u64>| room.is_none_or(|room| needed <= room);
+        let has_room = |id| match self.disks.told.get(&id) {
+            Some(told) => now.since(told.at) < SILENT_MAX && (!told.is_full || fits(told.reserve)),
+            None => id == self.config.id,
+        };
+        let quorum = self.configuration().quorum();
+        let has_quorum = quorum.is_ok_and(|quorum| quorum.reached(has_room));
+        self.reserve.is_kept()
+            && !(has_quorum && fits(self.reserve.room_for_new_commands()))
+            && has_commands(batch)
+    }
+
+    /// Returns `true` if a batch has to wait for room in the own journal.
+    fn exceeds_journal(&self, now: Instant, batch: &Batch) -> bool {
+        self.reserve.is_kept()
+            && !self.reserve.fits(batch.weight())
+            && self.leads()
+            && self.leading.room
+            && has_commands(batch)
+            && !self.lacks_space_for(now, batch)
+    }
+
     /// Proposes or refuses a batch, or lets it wait until earlier ones are written and its turn has come.
     pub(super) fn offer(&mut self, clock: Clock, proposal: Proposal, out: &mut Effects<L, S>) {
         let (now, batch) = (clock.now, &proposal.batch);
         let is_first = self.disks.waiting.is_empty();
-        let waits = self.throttle.holds_back(now)
+        let lacks_room = self.exceeds_journal(now, batch);
+        if lacks_room {
+            self.reserve.on_waiting(batch.weight());
+        }
+        let waits = lacks_room
+            || self.throttle.holds_back(now)
             || (self.exceeds_reserve(now, batch) && self.adds_data(batch));
         if is_first && !waits {
             return self.decide(clock, &proposal, out);
@@ -324,7 +362,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             }
         }
         while let Some(first) = self.disks.waiting.front() {
-            let waits = self.throttle.holds_back(now)
+            let lacks_room = self.exceeds_journal(now, &first.proposal.batch);
+            if lacks_room {
+                self.reserve.on_waiting(first.proposal.batch.weight());
+            }
+            let waits = lacks_room
+                || self.throttle.holds_back(now)
                 || (first.adds_data && self.exceeds_reserve(now, &first.proposal.batch));
             if waits && now < first.until {
                 return;
@@ -360,8 +403,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             info.quorum_full = space.is_quorum_full;
             info.voter_memory_full = space.is_voter_memory_full;
         }
+        let reserve = self.reserve.room_for_new_commands().or(self.disks.reserve);
         // Only a leader needs that of the others.
-        info.disk_reserve = self.disks.reserve.filter(|_| !self.leads());
+        info.disk_reserve = reserve.filter(|_| !self.leads());
     }
 
     pub(super) fn on_disks(&mut self, now: Instant, from: NodeId, info: &SenderInfo) {

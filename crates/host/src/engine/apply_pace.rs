@@ -44,7 +44,10 @@ impl ApplyPace {
         self.slow_turns = if took > SLOW {
             SLOW_TURNS
         } else {
-            self.slow_turns.saturating_sub(1)
+            // In a row of moderately slow commands, each iteration takes nearly all of its time.
+            self.slow_turns
+                .saturating_sub(1)
+                .max(u32::from(took > TIME / 2))
         };
         if took > TIME {
             let fitting = u128::from(bytes) * TIME.as_micros() / took.as_micros();

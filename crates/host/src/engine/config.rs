@@ -17,6 +17,12 @@ pub struct EngineConfig {
     pub durability: Durability,
     /// Parts that the log shares with the others of its host. Default: [`Shares::Nothing`].
     pub shares: Shares,
+    /// `true` if any command may take long. Otherwise the engine learns that from the first.
+    #[doc(hidden)]
+    pub may_be_slow: bool,
+    /// Memory that the entries of a record take beside their weight, in bytes.
+    #[doc(hidden)]
+    pub record_overhead: u64,
 }
 
 impl EngineConfig {
@@ -27,6 +33,8 @@ impl EngineConfig {
             budget,
             durability: Durability::Fsync,
             shares: Shares::Nothing,
+            may_be_slow: false,
+            record_overhead: 0,
         }
     }
 }

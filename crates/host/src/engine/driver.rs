@@ -54,6 +54,13 @@ pub trait Io {
         true
     }
 
+    /// Returns the last segment of the journal, if commands have to leave a part of it to others.
+    /// That takes the place of [`Self::has_reserve`].
+    #[doc(hidden)]
+    fn shared_segment(&self) -> Option<quorate_core::LastSegment> {
+        None
+    }
+
     /// Sends a message, at the latest with the next [`Self::flush`]. It may get lost.
     fn send(&mut self, message: Outgoing<'_>);
 
@@ -71,7 +78,7 @@ pub trait Io {
         Pressure::default()
     }
 
-    /// Calls `apply` once, which applies commands. `is_slow` is `true` if one took long recently.
+    /// Calls `apply` once, which applies commands. `is_slow` is `true` if they may take long.
     ///
     /// The engine applies less at a time if the clock goes on by much in this call.
     fn apply(&mut self, _now: Instant, _is_slow: bool, apply: &mut dyn FnMut()) {

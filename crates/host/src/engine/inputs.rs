@@ -209,9 +209,11 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         }
         self.follow_space(clock, driver);
         let was_unconfirmed = self.replica.is_unconfirmed();
-        self.receive(clock, &mut inputs.control);
-        if accepting.entries {
-            self.receive(clock, &mut inputs.entries);
+        self.receive(clock, &mut inputs.control, usize::MAX);
+        if accepting.entries || self.space.holds_entries {
+            let unfit = self.first_unfit(&inputs.entries);
+            self.space.holds_entries = unfit.is_some();
+            self.receive(clock, &mut inputs.entries, unfit.unwrap_or(usize::MAX));
         }
         // The doubt that an empty member shares must be durable before the old commands are.
         if self.replica.is_unconfirmed() && !was_unconfirmed {
@@ -228,11 +230,21 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         Ok(())
     }
 
-    fn receive(&mut self, clock: Clock, arrivals: &mut Vec<Arrival<L::Message>>) {
+    /// Takes room in the journal for messages, and returns the place of the first that finds none.
+    fn first_unfit(&mut self, arrivals: &[Arrival<L::Message>]) -> Option<usize> {
+        if !self.space.leaves_reserve {
+            return None;
+        }
+        arrivals
+            .iter()
+            .position(|(_, (message, _))| !self.replica.take_room_for(message))
+    }
+
+    fn receive(&mut self, clock: Clock, arrivals: &mut Vec<Arrival<L::Message>>, most: usize) {
         if arrivals.is_empty() {
             return;
         }
-        for (from, (message, mut info)) in arrivals.drain(..) {
+        for (from, (message, mut info)) in arrivals.drain(..most.min(arrivals.len())) {
             self.replica
                 .receive_in_place(clock, from, message, &mut info, &mut self.effects);
         }

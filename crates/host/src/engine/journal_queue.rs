@@ -36,6 +36,8 @@ pub(super) struct JournalQueue {
     gathered_bytes: u64,
     gathered_commands: u64,
     recent: RecentCommands,
+    /// First record that the log still needs, as far as this run knows.
+    oldest: Mark,
     written: Mark,
     durable: Mark,
     /// Last record synced inline, until the replica is told.
@@ -52,6 +54,7 @@ impl JournalQueue {
             gathered_bytes: 0,
             gathered_commands: 0,
             recent: RecentCommands(0),
+            oldest: durable,
             written: durable,
             durable,
             unreported: None,
@@ -117,7 +120,13 @@ impl JournalQueue {
             && self.recent.is_small()
     }
 
+    /// Returns the number of records that the log still needs.
+    pub(super) const fn records(&self) -> u64 {
+        self.written.0.saturating_sub(self.oldest.0)
+    }
+
     pub(super) fn reclaim(&mut self, below: Mark, io: &mut dyn Io) {
+        self.oldest = below;
         self.submit(io);
         if self.is_on_disk() {
             io.reclaim(below);

@@ -31,8 +31,8 @@ use std::time::Duration;
 
 use quorate_core::parts::earlier;
 use quorate_core::{
-    Clock, Durability, Effects, Event, Halted, Instant, Mark, NodeId, Replica, ReplicatedLog,
-    StateMachine,
+    Clock, Durability, Effects, Event, Halted, Instant, Mark, NodeId, Position, Replica,
+    ReplicatedLog, StateMachine,
 };
 
 use self::apply_pace::ApplyPace;
@@ -52,6 +52,8 @@ pub use self::status::{CopyStatus, Counters, Unsaved};
 
 /// Longest time for which a stop waits for the last snapshot. Without it, the next start is slow.
 const LAST_SNAPSHOT_MAX: Duration = Duration::from_secs(20);
+/// Pause of a log whose commands wait for the records of others. Their sync does not wake it.
+const ROOM_RETRY: Duration = Duration::from_millis(2);
 
 /// Running member of one log.
 pub struct Engine<L: ReplicatedLog, S: StateMachine> {
@@ -69,6 +71,8 @@ pub struct Engine<L: ReplicatedLog, S: StateMachine> {
     keeps_machine: bool,
     /// Time at which the replica is told that its snapshot failed, which delays the next attempt.
     snapshot_failed_at: Option<Instant>,
+    /// Last log index at the start.
+    recovered_last: Position,
     /// Last reading of the monotonic clock.
     now: Instant,
     is_busy: bool,
@@ -107,6 +111,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             replica.share_entries();
         }
         Self {
+            recovered_last: replica.log().status().last,
             replica,
             effects: Vec::new(),
             journal: JournalQueue::new(&config, durable),
@@ -159,7 +164,10 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         let has_backlog = self.replica.backlog_bytes() > self.config.budget.backlog;
         let holds = self.sharing.holds_until.is_some() && self.stopping == Stopping::No;
         Accepting {
-            entries: !is_behind && !has_backlog && self.sharing.takes_entries,
+            entries: !is_behind
+                && !has_backlog
+                && self.sharing.takes_entries
+                && !self.space.holds_entries,
             requests: !is_behind && !holds,
         }
     }
@@ -201,6 +209,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         }
         let settled = self.report_inline_durable(&mut clock, driver);
         self.is_busy = more || resumes || settled || !self.effects.is_empty();
+        self.is_busy |= self.replica.waits_for_room() && self.replica.has_taken_room();
         self.now = clock.now;
         self.hold_requests(clock.now, false);
         if let Some(by) = self.replica.disproved_by() {
@@ -215,7 +224,13 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             Stopping::Until(until) | Stopping::Frozen(until) => Some(until),
             Stopping::No | Stopping::Asked => None,
         };
-        let own = [stopping, self.snapshot_failed_at, self.sharing.holds_until];
+        let retry = self.replica.waits_for_room().then(|| self.now + ROOM_RETRY);
+        let own = [
+            stopping,
+            retry,
+            self.snapshot_failed_at,
+            self.sharing.holds_until,
+        ];
         self.shared_wake(own.into_iter().fold(self.replica.deadline(), earlier))
     }
 
@@ -294,7 +309,8 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         let (replica, effects) = (&mut self.replica, &mut self.effects);
         let began = if waiting > 0 { io.now() } else { now };
         let mut applied = Ok(false);
-        io.apply(now, self.apply_pace.is_slow(), &mut || {
+        let is_slow = waiting > 0 && (self.config.may_be_slow || self.apply_pace.is_slow());
+        io.apply(now, is_slow, &mut || {
             // After a panic, the replica replaces everything that can be half changed.
             applied = catch_unwind(AssertUnwindSafe(|| replica.apply(bytes_max, effects)));
         });

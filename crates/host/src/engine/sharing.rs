@@ -68,7 +68,10 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         if self.config.shares == Shares::Nothing {
             return;
         }
-        let pressure = io.pressure(Pressure::held_by(&self.replica));
+        let status = self.replica.status();
+        let entries = status.last.get().saturating_sub(status.compacted.get());
+        let overhead = self.journal.records().min(entries) * self.config.record_overhead;
+        let pressure = io.pressure(Pressure::held_by(&self.replica) + overhead);
         self.sharing.takes_entries = pressure.takes_entries(&self.replica);
         let is_replacing = now < self.sharing.replacing_until;
         if let Some(bytes) = is_replacing.then_some(0).or(pressure.shrinks) {

@@ -4,6 +4,9 @@
 //! a full disk then, but goes on. Half of that segment is the reserve for commands under way, and a
 //! quarter is for deletes, after which a smaller snapshot can replace the files. Then the member
 //! stops taking entries, which leaves the rest to records in its queue and to votes.
+//!
+//! The logs of a cluster share their journal with its catalog, and leave more: see `reserve.rs` in
+//! `quorate-core`.
 
 use quorate_core::{Clock, Event, ReplicatedLog, SnapshotMeta, StateMachine};
 
@@ -17,6 +20,10 @@ pub(super) struct Space {
     pub(super) no_room: bool,
     /// Set while the log fills up, because the type of the state cannot decode its snapshots.
     pub(super) is_unstorable: bool,
+    /// Set if its commands leave a part of the journal to others.
+    pub(super) leaves_reserve: bool,
+    /// Set while messages stay in the inputs, because their entries do not fit yet.
+    pub(super) holds_entries: bool,
     /// Set while the log takes no entries.
     is_stopped: bool,
     pub(super) is_full: bool,
@@ -99,6 +106,8 @@ impl Space {
 impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
     /// Tells the replica and the operator about changes.
     pub(super) fn follow_space(&mut self, clock: Clock, driver: &mut impl Driver<L, S>) {
+        let segment = driver.io().shared_segment();
+        self.space.leaves_reserve = segment.is_some();
         let spare_bytes = driver.io().spare_bytes();
         self.space.no_room = spare_bytes.is_none();
         if let Some(bytes) = spare_bytes.filter(|bytes| *bytes < u64::MAX) {
@@ -112,7 +121,10 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
                 driver.queue_snapshot_task(SnapshotTask::ForgetEntries);
             }
         }
-        let available = !self.space.no_room || driver.io().has_reserve();
+        let available = match segment {
+            Some(segment) => self.replica.leave_reserve(segment),
+            None => !self.space.no_room || driver.io().has_reserve(),
+        };
         if self.space.follow_available(available) {
             self.step(clock, Event::Room { available }, driver);
         }

@@ -68,6 +68,8 @@ pub struct CopyStatus {
     pub slows_writes_for: Option<NodeId>,
     /// Future voter whose gap does not shrink, and for which this leader slows no writes down.
     pub outpaced: Option<NodeId>,
+    /// `true` if it is the only voter, but stores a later configuration that has others.
+    pub is_gaining_voters: bool,
     /// Its way to the next generation of its log.
     pub sealing: SealStatus,
 
@@ -103,6 +105,10 @@ pub struct CopyStatus {
     pub has_ended: bool,
     /// Time for which its event loop has been within the state machine. All else is that old.
     pub applying_for: Duration,
+    /// `true` if it has recently stayed there for long.
+    pub was_slow: bool,
+    /// The kind of such a machine, if that does not say that it may be slow.
+    pub slow_kind: Option<String>,
 }
 
 /// Reason for which a snapshot was not written.
@@ -178,6 +184,7 @@ impl CopyStatus {
             lacks_room_to_fetch: false,
             slows_writes_for: None,
             outpaced: None,
+            is_gaining_voters: false,
             sealing: SealStatus::IMPOSSIBLE,
             id: NodeId(0),
             incarnation: Incarnation(0),
@@ -204,12 +211,14 @@ impl CopyStatus {
             halted: None,
             has_ended: false,
             applying_for: Duration::ZERO,
+            was_slow: false,
+            slow_kind: None,
         }
     }
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
-    /// Brings its part of a record up to date. It allocates nothing.
+    /// Brings its part of a record up to date. It allocates only right after a start.
     #[doc(hidden)]
     pub fn describe(&self, copy: &mut CopyStatus) {
         let replica = &self.replica;
@@ -242,5 +251,15 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         copy.slows_writes_for = replica.slows_writes_for();
         copy.outpaced = replica.outpaced();
         copy.sealing = replica.seal_status();
+        copy.is_gaining_voters =
+            copy.log.committed < self.recovered_last && self.is_gaining_voters();
+    }
+
+    /// Multi-Paxos puts a configuration into force once it knows that to be chosen, and a restart
+    /// can make it forget.
+    fn is_gaining_voters(&self) -> bool {
+        let voters = self.replica.configuration().voters();
+        let last = || self.replica.log().last_configuration();
+        voters.len() == 1 && last().is_some_and(|last| last.voters() != voters)
     }
 }

@@ -181,7 +181,7 @@ impl<D: Disk, F: FnMut(JournalEvent)> Worker<D, F> {
             if let Some(durable) = when_room(journal.sync())? {
                 self.shared.note_sync(begun);
                 let bytes = std::mem::take(&mut self.unsynced);
-                self.shared.bytes.fetch_sub(bytes, Ordering::Relaxed);
+                self.shared.bytes.fetch_sub(bytes, Ordering::Release);
                 (self.notify)(JournalEvent::Durable(durable));
             }
         }

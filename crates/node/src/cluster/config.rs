@@ -105,7 +105,10 @@ impl ClusterConfig {
         kind: impl Into<String>,
         empty: impl Fn(&LogContext) -> S + Send + Sync + 'static,
     ) -> Self {
-        self.with_kind(kind.into(), Kind::new::<S>(Constructors::in_memory(empty)))
+        self.with_kind(
+            kind.into(),
+            Kind::new::<S>(Constructors::in_memory(empty, S::MAY_BE_SLOW)),
+        )
     }
 
     /// Adds a kind of state machine that keeps its state in files. Its logs cannot have the

@@ -19,12 +19,14 @@ pub(super) enum Constructors {
     InMemory {
         empty: Arc<dyn Fn(&LogContext) -> Boxed + Send + Sync>,
         restore: fn(Chunks<'_>) -> Result<Boxed, MalformedSnapshot>,
+        may_be_slow: bool,
     },
     OnDisk {
         open: fn(&LogContext, &Path) -> io::Result<Boxed>,
         load: fn(&LogContext, &Path, Chunks<'_>) -> io::Result<Boxed>,
         close: fn(Boxed) -> io::Result<()>,
         checks_its_files: bool,
+        may_be_slow: bool,
         build: fn() -> Option<String>,
     },
 }
@@ -32,8 +34,10 @@ pub(super) enum Constructors {
 impl Constructors {
     pub(super) fn in_memory<S: StateMachine>(
         empty: impl Fn(&LogContext) -> S + Send + Sync + 'static,
+        may_be_slow: bool,
     ) -> Self {
         Self::InMemory {
+            may_be_slow,
             empty: Arc::new(move |log| Box::new(Erased(empty(log)))),
             restore: |chunks| Ok(Box::new(Erased(S::restore(chunks)?))),
         }
@@ -45,6 +49,7 @@ impl Constructors {
             load: |log, folder, chunks| Ok(Box::new(Erased(S::load(log, folder, chunks)?))),
             close: |machine| Erased::<S>::unwrap(machine).close(),
             checks_its_files: S::CHECKS_ITS_FILES,
+            may_be_slow: S::MAY_BE_SLOW || !S::IS_ALWAYS_QUICK,
             build: S::build,
         }
     }
@@ -107,7 +112,7 @@ impl Factory {
 
     pub(super) fn restore(&self, chunks: Chunks<'_>) -> Result<AnyMachine, MalformedSnapshot> {
         match &self.constructors {
-            Constructors::InMemory { empty, restore } => {
+            Constructors::InMemory { empty, restore, .. } => {
                 let mut inner = restore(chunks)?;
                 // So it gets what its factory gives a machine beside the state, such as the name of its log.
                 inner.on_replace(&mut *empty(&self.log));
@@ -139,6 +144,12 @@ impl Machines<AnyMachine> for Factory {
             return Err(io::Error::other(why));
         }
         Ok(machine)
+    }
+
+    fn may_be_slow(&self) -> bool {
+        let (Constructors::InMemory { may_be_slow, .. } | Constructors::OnDisk { may_be_slow, .. }) =
+            self.constructors;
+        may_be_slow
     }
 
     fn can_keep(&self) -> bool {

@@ -9,6 +9,7 @@ use super::ClusterError;
 use super::factory::Constructors;
 use super::machine::{AnyMachine, AnyReply};
 use crate::ClusterMachine;
+use crate::log::machines::Machines;
 use crate::remote::machine::{Codec, decode_query, short_name};
 
 /// The log for which a factory makes a state machine.
@@ -47,7 +48,11 @@ impl Kind {
             codec: || Codec {
                 command: S::accept_command,
                 reply: AnyReply::encode,
-                query: |query| decode_query(query, AnyMachine::downcast::<S>),
+                query: |query| {
+                    decode_query(query, |machine: &AnyMachine| {
+                        (machine.downcast::<S>(), machine.factory.may_be_slow())
+                    })
+                },
                 needs_its_chunks: S::NEEDS_ITS_CHUNKS,
             },
             constructors,

@@ -18,8 +18,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 use super::factory::Factory;
 pub(super) use crate::embedded::files::Chunks;
 use crate::embedded::folders::Folder;
+use crate::log::machines::Machines;
 use crate::remote::export::PIECE_BYTES;
 use crate::remote::machine::encode_answer;
+use crate::runtime::tasks::leave_worker;
 
 type Batches<'a> = &'a mut dyn Iterator<Item = (ApplyContext, Batch)>;
 /// A machine of any type.
@@ -34,6 +36,15 @@ pub(super) struct AnyMachine {
 }
 
 impl AnyMachine {
+    /// Makes a call that may take as long as the state is large.
+    fn slowly<T>(&self, call: impl FnOnce() -> T) -> T {
+        if self.factory.may_be_slow() {
+            leave_worker(call)
+        } else {
+            call()
+        }
+    }
+
     /// Returns the machine within.
     ///
     /// # Panics
@@ -79,6 +90,7 @@ macro_rules! erase {
             ) -> Option<AnyReply>;
             fn reject_above(&self, command: &[u8], common: u16) -> Option<AnyReply>;
             fn read_stored_reply(&self, stored: &[u8]) -> Option<AnyReply>;
+            fn digest(&self) -> u64;
             fn snapshot(&self) -> Box<dyn SnapshotSource>;
             fn on_replace(&mut self, former: &mut dyn DynMachine);
             fn has_disk_state(&mut self) -> bool;
@@ -113,6 +125,10 @@ macro_rules! erase {
 
             fn read_stored_reply(&self, stored: &[u8]) -> Option<AnyReply> {
                 self.0.read_stored_reply(stored).map(AnyReply::of::<S>)
+            }
+
+            fn digest(&self) -> u64 {
+                self.0.digest()
             }
 
             fn snapshot(&self) -> Box<dyn SnapshotSource> {
@@ -166,9 +182,13 @@ macro_rules! erase {
                 self.inner.read_stored_reply(stored)
             }
 
+            fn digest(&self) -> u64 {
+                self.slowly(|| self.inner.digest())
+            }
+
             fn snapshot(&self) -> AnySnapshot {
                 AnySnapshot {
-                    source: self.inner.snapshot(),
+                    source: self.slowly(|| self.inner.snapshot()),
                     folder: self.folder.clone(),
                 }
             }
@@ -203,7 +223,6 @@ erase! {
     fn version_in_use(&self) -> u16;
     fn halted(&self) -> Option<&str>;
     fn wakeup(&self) -> Option<Timestamp>;
-    fn digest(&self) -> u64;
     fn digest_version(&self) -> Option<u16>;
     mut:
     fn replay(&mut self, batches: Batches<'_>) -> Option<(ApplyContext, Batch)>;

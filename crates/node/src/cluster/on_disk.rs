@@ -31,6 +31,10 @@ pub trait DiskMachine: ClusterMachine {
     /// compares their checksums.
     const CHECKS_ITS_FILES: bool = false;
 
+    /// `true` if none of its calls ever waits for the disk or takes long. With the default, `false`,
+    /// it counts as a machine that [may be slow](crate::Queryable::MAY_BE_SLOW).
+    const IS_ALWAYS_QUICK: bool = false;
+
     /// Returns a short name for the build of the code that runs the commands, if another build
     /// could give a stored command another result. The default is `None`.
     ///

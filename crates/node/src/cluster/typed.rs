@@ -21,8 +21,9 @@ use crate::embedded::copy::{OpenCopy, open_copy};
 use crate::embedded::driver::Driver;
 use crate::embedded::folders;
 use crate::embedded::program::Program;
+use crate::log::machines::Machines;
+use crate::log::parts::LastReserve;
 use crate::log::retries::Retrying;
-
 use crate::remote::calls::{Calls, Presence};
 use crate::remote::messages::Place;
 use crate::remote::view_threads::ViewThreads;
@@ -32,7 +33,12 @@ use crate::{Host, HostError, LogConfig, SessionConfig};
 /// Receiver of the requests for a copy.
 pub(super) enum Receiver {
     Catalog(Arc<CatalogLog>),
-    Clients(Arc<Calls<AnyMachine>>, Arc<Fence>, Arc<Factory>),
+    Clients {
+        calls: Arc<Calls<AnyMachine>>,
+        fence: Arc<Fence>,
+        factory: Arc<Factory>,
+        kind: String,
+    },
 }
 
 type Opened = BoxFuture<'static, Result<OpenCopy<Receiver>, HostError>>;
@@ -108,7 +114,9 @@ impl Program for Typed {
                     kind.check(opening.policy).map_err(JournalError::Config)?;
                     kind.constructors.clone()
                 }
-                None if id == CopyId::CATALOG => Constructors::in_memory(|_| Catalog::default()),
+                None if id == CopyId::CATALOG => {
+                    Constructors::in_memory(|_| Catalog::default(), false)
+                }
                 None => {
                     let why = format!("the program knows no machine {:?}", opening.kind);
                     return Err(JournalError::Config(why).into());
@@ -124,14 +132,20 @@ impl Program for Typed {
                 Arc::<Factory>::clone(&factory),
             );
             log.label = Some(opening.name);
+            log.reserve = if id == CopyId::CATALOG {
+                LastReserve::Owns
+            } else {
+                LastReserve::Leaves
+            };
             let log = log.draws_sessions(opening.draws_sessions);
             let node = open_copy(&host, &Self::name(id), log, opening.founds).await?;
             let receiver = match kind {
-                Some(kind) => Receiver::Clients(
-                    Arc::new(Calls::new(node.clone(), (kind.codec)(), &threads)),
-                    Arc::new(Fence::new(node.clone())),
+                Some(kind) => Receiver::Clients {
+                    calls: Arc::new(Calls::new(node.clone(), (kind.codec)(), &threads)),
+                    fence: Arc::new(Fence::new(node.clone())),
                     factory,
-                ),
+                    kind: opening.kind,
+                },
                 None => Receiver::Catalog(Arc::new(CatalogLog {
                     node: node.clone(),
                     session: Retrying::new(vec![node.clone()], timeouts),
@@ -142,7 +156,7 @@ impl Program for Typed {
     }
 
     fn describe(copy: &Receiver, state: &mut LogState) {
-        let Receiver::Clients(.., factory) = copy else {
+        let Receiver::Clients { factory, kind, .. } = copy else {
             return;
         };
         #[cfg(feature = "simulation")]
@@ -150,6 +164,8 @@ impl Program for Typed {
         if let Some(builds) = &factory.builds {
             builds.describe(&mut state.copy);
         }
+        state.copy.slow_kind =
+            (state.copy.was_slow && !factory.may_be_slow()).then(|| kind.clone());
         if let Some(folders) = factory.folders() {
             // A few short commands can fill a large database.
             let bytes = folders.bytes(state.applied);
@@ -173,7 +189,15 @@ impl Program for Typed {
                 .and_then(|copy| copy.log.as_ref()?.history);
             match (receiver, history) {
                 (Receiver::Catalog(own), _) if keeper.is_confirmed() => log = Some(Arc::clone(own)),
-                (Receiver::Clients(calls, fence, factory), Some(history)) if keeper.serves(id) => {
+                (
+                    Receiver::Clients {
+                        calls,
+                        fence,
+                        factory,
+                        ..
+                    },
+                    Some(history),
+                ) if keeper.serves(id) => {
                     let own = health
                         .log_with_id(id.log)
                         .and_then(|log| log.copy_on(driver.id));

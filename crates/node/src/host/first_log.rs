@@ -17,8 +17,8 @@ use crate::host::HostConfig;
 use crate::host::own_journal::OwnJournal;
 use crate::log::admission::Verifier;
 use crate::log::parts::{
-    Alert, Alerts, Connected, Connections, Files, Frames, LogParts, Opened, Peers, Records,
-    RunIdentity, Supervision,
+    Alert, Alerts, Connected, Connections, Files, Frames, LastReserve, LogParts, Opened, Peers,
+    Records, RunIdentity, Supervision,
 };
 use crate::log::peer_inbox::Inbox;
 use crate::log::snapshot_bandwidth::Bandwidth;
@@ -85,6 +85,7 @@ impl Root {
         settings.has_seeds = self.has_seeds;
         settings.may_found = self.may_found;
         LogParts {
+            reserve: LastReserve::Absent,
             config,
             settings,
             bandwidth: self.bandwidth.clone(),

@@ -8,7 +8,7 @@ use quorate_core::{Durability, Life, NodeId, ReplicaConfig, ReplicatedLog, State
 use crate::config::NodeConfig;
 use crate::log::engine::{MakeLog, Program};
 use crate::log::machines::Machines;
-use crate::log::parts::Supervision;
+use crate::log::parts::{LastReserve, Supervision};
 use crate::runtime::lock;
 use crate::runtime::system::random;
 
@@ -23,6 +23,7 @@ pub struct LogConfig<S: StateMachine> {
     /// Name of the log in log lines, if its user knows it by another than the host does.
     pub(crate) label: Option<String>,
     pub(super) draws_sessions: bool,
+    pub(crate) reserve: LastReserve,
 }
 
 impl<S: StateMachine> LogConfig<S> {
@@ -60,6 +61,7 @@ impl<S: StateMachine> LogConfig<S> {
             changes: Vec::new(),
             label: None,
             draws_sessions: false,
+            reserve: LastReserve::Absent,
         }
     }
 
@@ -77,6 +79,7 @@ impl<S: StateMachine> LogConfig<S> {
             changes: Vec::new(),
             label: None,
             draws_sessions: false,
+            reserve: LastReserve::Absent,
         }
     }
 

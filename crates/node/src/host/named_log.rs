@@ -13,7 +13,8 @@ use crate::host::LOGS;
 use crate::host::shared::SharedParts;
 use crate::log::admission::Verifier;
 use crate::log::parts::{
-    Alert, Alerts, Connected, Files, LogParts, Opened, Peers, Records, RunIdentity, Supervision,
+    Alert, Alerts, Connected, Files, LastReserve, LogParts, Opened, Peers, Records, RunIdentity,
+    Supervision,
 };
 use crate::log::peer_inbox::Inbox;
 use crate::runtime::BoxFuture;
@@ -50,6 +51,7 @@ impl NamedLog {
             memory: Arc::clone(&memory.0),
         };
         LogParts {
+            reserve: LastReserve::Absent,
             config,
             settings,
             clocks: this.shared.clocks,

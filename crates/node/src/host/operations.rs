@@ -35,12 +35,10 @@ use crate::runtime::lane_limits::transport_config;
 use crate::runtime::lock;
 use crate::runtime::memory::Gauge;
 use crate::runtime::system::environment;
-use crate::runtime::threads::{block_for, is_simulated};
+use crate::runtime::threads::block_for;
 
 /// Number of logs that recover at once, each on a thread.
 const OPENINGS_MAX: usize = 4;
-/// Small, so that a short simulation fills and frees segments of the shared journal.
-const SIMULATED_SEGMENT_BYTES: u64 = 128 << 10;
 
 pub(super) struct State {
     pub(super) config: Mutex<NodeConfig>,
@@ -130,8 +128,11 @@ impl State {
             }
             let root = self.root()?;
             let mut settings = root.settings;
-            if is_simulated() {
-                settings.journal.segment_bytes = SIMULATED_SEGMENT_BYTES;
+            #[cfg(feature = "simulation")]
+            if let Some(bytes) = crate::runtime::simulated::Process::current()
+                .and_then(|process| process.segment_bytes)
+            {
+                settings.journal.segment_bytes = bytes;
             }
             let first = root.disk.clone();
             let first = first.ok_or(HostError::Unsupported("a host needs a directory"))?;
@@ -279,6 +280,7 @@ impl State {
             let claim = self.logs.claim(name)?.closed()?;
             let supervision = log.supervision;
             let draws_sessions = log.draws_sessions;
+            let reserve = log.reserve;
             let (config, program) = log.apply(lock(&self.config).clone());
             let _head = match named {
                 Some(_) => None,
@@ -301,6 +303,7 @@ impl State {
             let parts = self.parts(named.clone(), config, absent, supervision);
             let mut parts = parts.await?;
             parts.settings.draws_sessions = draws_sessions;
+            parts.reserve = reserve;
             let _permit = self.openings.acquire().await;
             if is_new {
                 self.shared().await?.router.await_decisions().await;

@@ -28,6 +28,9 @@ use crate::runtime::{clock, lane_limits};
 ///
 /// With more, complete snapshots are rarer, and a start takes longer.
 const ENTRIES_PERCENT: u64 = 100;
+/// Memory of a record beside the weight of its batch, in bytes: the head of its message, the batch
+/// itself, and its places in the log, the next snapshot and the shared journal.
+const RECORD_OVERHEAD: u64 = 320;
 
 /// Engine of a log with its queue of messages, whatever its protocol is.
 pub(crate) trait AnyEngine<S: StateMachine>: Send {
@@ -103,8 +106,10 @@ impl<S: StateMachine> Program<S> {
         log: Box<MakeLog<L>>,
         machines: Arc<dyn Machines<S>>,
     ) -> Self {
-        let recover =
-            move |store, state, parts: &LogParts| recover::<L, S>(&log, store, state, parts);
+        let may_be_slow = machines.may_be_slow();
+        let recover = move |store, state, parts: &LogParts| {
+            recover::<L, S>(&log, store, state, parts, may_be_slow)
+        };
         Self {
             machines,
             recover: Box::new(recover),
@@ -117,6 +122,7 @@ fn recover<L: ReplicatedLog + Send + 'static, S: StateMachine>(
     store: Store<AnyDisk>,
     state: LoadedState<AnyDisk, S>,
     parts: &LogParts,
+    may_be_slow: bool,
 ) -> Recovery<S> {
     let (config, budget) = (&parts.config, parts.config.replica.budget);
     let log = L::within(log(config.id, store.life()), &lane_limits::log(config));
@@ -131,6 +137,8 @@ fn recover<L: ReplicatedLog + Send + 'static, S: StateMachine>(
     replica.store_entries(ENTRIES_PERCENT);
     let mut engine = EngineConfig::new(budget);
     (engine.limits, engine.shares) = (config.pace, parts.shares);
+    engine.may_be_slow = may_be_slow;
+    engine.record_overhead = RECORD_OVERHEAD;
     engine.durability = config.journal.durability;
     let (inbox, peers) = peer_inbox(
         &lane_limits::control(&budget),
@@ -156,7 +164,7 @@ fn recover<L: ReplicatedLog + Send + 'static, S: StateMachine>(
 
 struct TypedEngine<L: ReplicatedLog, S: StateMachine> {
     engine: Engine<L, S>,
-    /// Empty between iterations. Its buffers keep their capacity.
+    /// Its buffers keep their capacity.
     inputs: Inputs<L::Message, S, Request<S>>,
     peers: PeerInboxReceiver<L::Message>,
 }

@@ -5,26 +5,26 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_core::{
-    Clock, Health, Instant, Mark, Participation, Position, Report, SenderInfo, SnapshotMeta,
-    TransferProgress, TransferReason,
+    Clock, Health, Instant, LastSegment, Mark, Participation, Position, Report, SenderInfo,
+    SnapshotMeta, TransferProgress, TransferReason,
 };
 use quorate_host::engine::{Accepting, Counters, End, Io, Outgoing, Update};
 use quorate_host::{Pressure, Standing};
 use quorate_journal::{JournalError, JournalRecord};
 use quorate_transport::{Frame, Lane};
-use tokio::task::block_in_place;
 
 use crate::error::StopReason;
 use crate::log::admission::CloseOnDrop;
 use crate::log::halted::HaltedAt;
 use crate::log::members::Members;
 use crate::log::orders::{OrderError, Orders};
-use crate::log::parts::{Addressing, Connections, Frames, RunIdentity, Writer};
+use crate::log::parts::{Addressing, Connections, Frames, LastReserve, RunIdentity, Writer};
 use crate::log::stages::Stages;
 use crate::log::status::Published;
 use crate::runtime::clock::Clocks;
-use crate::runtime::heartbeats::{Heartbeats, has_other_threads};
+use crate::runtime::heartbeats::Heartbeats;
 use crate::runtime::memory::{Part, Share};
+use crate::runtime::tasks::leave_worker;
 
 /// Side of an engine that depends on none of its types. Only inline syncs block here.
 pub(crate) struct LogIo {
@@ -32,6 +32,7 @@ pub(crate) struct LogIo {
     pub(crate) clocks: Clocks,
     /// `None` if the member writes nothing to disk.
     pub(crate) writer: Option<Box<dyn Writer>>,
+    pub(crate) reserve: LastReserve,
     pub(crate) connections: Arc<dyn Connections>,
     pub(crate) heartbeats: Heartbeats,
     pub(crate) members: Members,
@@ -92,7 +93,17 @@ impl Io for LogIo {
     }
 
     fn has_reserve(&self) -> bool {
-        (self.writer.as_ref()).is_none_or(|writer| writer.thread().has_reserve())
+        self.writer
+            .as_ref()
+            .is_none_or(|writer| match self.reserve {
+                LastReserve::Owns => writer.thread().last_segment().has_room_for_catalog(),
+                _ => writer.thread().has_reserve(),
+            })
+    }
+
+    fn shared_segment(&self) -> Option<LastSegment> {
+        let writer = self.writer.as_ref()?;
+        (self.reserve == LastReserve::Leaves).then(|| writer.thread().last_segment())
     }
 
     fn send(&mut self, mut message: Outgoing<'_>) {
@@ -148,9 +159,8 @@ impl Io for LogIo {
 
     fn apply(&mut self, now: Instant, is_slow: bool, apply: &mut dyn FnMut()) {
         self.heartbeats.begin(now);
-        if is_slow && has_other_threads() {
-            // Tasks that wait for this thread, such as those of the sockets, go to another one.
-            block_in_place(apply);
+        if is_slow {
+            leave_worker(apply);
         } else {
             apply();
         }

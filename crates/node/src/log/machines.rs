@@ -10,6 +10,11 @@ pub(crate) trait Machines<S>: Send + Sync {
     /// Creates the state before the first command.
     fn empty(&self) -> io::Result<S>;
 
+    /// Returns `true` if any command of its machines may take long.
+    fn may_be_slow(&self) -> bool {
+        false
+    }
+
     /// Returns `true` if it can keep a machine.
     fn can_keep(&self) -> bool {
         false

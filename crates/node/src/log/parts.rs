@@ -34,6 +34,7 @@ pub(crate) struct LogParts {
     /// `None` if the log has its own budget.
     pub(crate) memory: Option<Counted>,
     pub(crate) shares: Shares,
+    pub(crate) reserve: LastReserve,
     /// Limit for sending snapshots that it shares with other logs.
     pub(crate) bandwidth: Option<Arc<Bandwidth>>,
     pub(crate) clocks: Clocks,
@@ -45,6 +46,18 @@ impl LogParts {
     pub(crate) fn share(&self) -> Option<Arc<Share>> {
         self.memory.as_ref().map(|counted| Arc::clone(&counted.0))
     }
+}
+
+/// Right of a log to the last part of its journal on a full disk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(not(feature = "policy"), allow(dead_code, reason = "for clusters"))]
+pub(crate) enum LastReserve {
+    /// All logs of the journal stop taking entries at the same point.
+    Absent,
+    /// Its commands leave that part to elections and to the catalog.
+    Leaves,
+    /// It is the catalog, which has to drop logs when nothing else works.
+    Owns,
 }
 
 /// Treatment of a log that fails.

@@ -29,7 +29,7 @@ use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::clock::Alarm;
 use crate::runtime::file_check::LastCheck;
 use crate::runtime::heartbeats::Applying;
-use crate::runtime::tasks::spawn;
+use crate::runtime::tasks::{leave_worker, spawn};
 use crate::runtime::{blocking, lane_limits};
 
 /// Everything of a log that is the same in all its runs.
@@ -172,13 +172,14 @@ impl<S: StateMachine> Log<S> {
             identity,
             clocks: self.parts.clocks,
             writer: None,
+            reserve: self.parts.reserve,
             connections: Arc::clone(&connected.connections),
             heartbeats: connected.repeater.add(),
             members,
             verifier,
             memory: self.parts.share(),
             halted: self.halted.clone(),
-            record_doubt: Box::new(move || machines.record_doubt()),
+            record_doubt: Box::new(move || leave_worker(|| machines.record_doubt())),
             stages: Stages::new(Arc::clone(&self.times)),
             orders: Orders::default(),
             frames: Vec::new(),

@@ -71,6 +71,7 @@ impl<S: StateMachine> Node<S> {
         copy.has_ended = self.handle.ended.borrow().is_some();
         copy.is_returning |= run.is_restarting.load(Ordering::Relaxed) && !copy.has_ended;
         copy.applying_for = run.applying.lasted();
+        copy.was_slow = run.applying.was_slow();
         (copy, configuration)
     }
 

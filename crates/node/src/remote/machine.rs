@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use super::nesting::is_too_deep;
 use crate::log::retries::NO_ANSWER;
 use crate::runtime::buffers;
+use crate::runtime::tasks::leave_worker;
 
 /// A typed state machine that answers the reads of a [`Client`](crate::Client), which cannot send a
 /// closure.
@@ -19,6 +20,12 @@ pub trait Queryable: TypedStateMachine {
     type Query: Serialize + DeserializeOwned + Send + 'static;
     /// Answer to a query. The same rule holds.
     type Answer: Serialize + DeserializeOwned + Send + 'static;
+
+    /// `true` if a command, a query or a clone of the state may take more than a few milliseconds.
+    ///
+    /// A `Cluster` then frees the worker of tokio before each such call, so that other logs and the
+    /// program's own tasks go on. That costs a change of threads for each batch. Default: `false`.
+    const MAY_BE_SLOW: bool = false;
 
     /// Answers a query. The copy applies no command meanwhile, so it should be short.
     fn query(&self, query: Self::Query) -> Self::Answer;
@@ -66,6 +73,9 @@ pub trait ClusterMachine: StateMachine {
     /// without a call of `switch_version`. No host can go back after that. Default: `false`.
     const SWITCHES_BY_ITSELF: bool = false;
 
+    /// As [`Queryable::MAY_BE_SLOW`]. A machine on disk need not say so.
+    const MAY_BE_SLOW: bool = false;
+
     /// As [`Queryable::query`].
     fn answer_query(&self, query: Self::Query) -> Self::Answer;
 
@@ -93,6 +103,7 @@ impl<S: Queryable> ClusterMachine for S {
     type Answer = S::Answer;
 
     const LATEST_VERSION: u16 = S::VERSION;
+    const MAY_BE_SLOW: bool = <S as Queryable>::MAY_BE_SLOW;
 
     fn answer_query(&self, query: S::Query) -> S::Answer {
         self.query(query)
@@ -138,30 +149,36 @@ impl<S: ClusterMachine> Codec<S> {
         Self {
             command: S::accept_command,
             reply: encode_answer,
-            query: |query| decode_query::<S, S>(query, |machine| machine),
+            query: |query| decode_query::<S, S>(query, |machine| (machine, S::MAY_BE_SLOW)),
             needs_its_chunks: S::NEEDS_ITS_CHUNKS,
         }
     }
 }
 
-/// Decodes a query for the machine `S`, which `inner` finds within an `M`.
+/// Decodes a query for the machine `S`, which `inner` finds within an `M`. That also tells if it
+/// may be slow.
 pub(crate) fn decode_query<M: 'static, S: ClusterMachine>(
     query: &[u8],
-    inner: fn(&M) -> &S,
+    inner: fn(&M) -> (&S, bool),
 ) -> Option<Query<M>> {
     if is_too_deep::<S::Query>(query) {
         return None;
     }
     let query = decode_command(query)?;
     Some(Box::new(move |machine| {
-        let machine = inner(machine);
+        let (machine, may_be_slow) = inner(machine);
         if let Some(view) = machine.view_for(&query) {
             return Started {
                 finish: Box::new(move || encode_unless_damaged::<S>(&view(query))),
                 has_view: true,
             };
         }
-        let answer = machine.answer_query(query);
+        let answer = || machine.answer_query(query);
+        let answer = if may_be_slow {
+            leave_worker(answer)
+        } else {
+            answer()
+        };
         Started {
             finish: Box::new(move || encode_unless_damaged::<S>(&answer)),
             has_view: false,

@@ -26,6 +26,10 @@ const EVERY: Duration = Duration::from_millis(50);
 const OLD: Duration = Duration::from_secs(2);
 /// Time after which a command counts as stuck. Heartbeats then end, and another member can lead.
 const LONGEST: Duration = Duration::from_secs(60);
+/// Number of repetitions from which on a call counts as slow. Time would also count a paused process.
+const SLOW_REPEATS: u32 = 4;
+/// Time for which the health tells of such a call.
+const SLOW_KEPT: Duration = Duration::from_secs(600);
 
 /// Thread that repeats the heartbeats of the logs on one transport. It ends when this is dropped.
 pub(crate) struct Repeater {
@@ -50,6 +54,27 @@ struct Shared {
     /// Time since which commands are applied, in nanoseconds. Zero if none are.
     applying: AtomicU64,
     sent: Mutex<Vec<Heartbeat>>,
+    slow: Mutex<SlowCalls>,
+}
+
+#[derive(Default)]
+struct SlowCalls {
+    /// Beginning of the call that has last needed repetitions.
+    began: Option<Instant>,
+    repeats: u32,
+    last_seen: Option<Instant>,
+}
+
+impl SlowCalls {
+    fn on_repeat(&mut self, began: Instant, now: Instant) {
+        if self.began.replace(began) != Some(began) {
+            self.repeats = 0;
+        }
+        self.repeats += 1;
+        if self.repeats >= SLOW_REPEATS {
+            self.last_seen = Some(now);
+        }
+    }
 }
 
 /// Handle by which other tasks see that an event loop is within its state machine.
@@ -66,6 +91,15 @@ impl Applying {
         });
         lasted.unwrap_or_default()
     }
+
+    /// Returns `true` if it has recently been there for long.
+    pub(crate) fn was_slow(&self) -> bool {
+        let ago = self.0.as_ref().and_then(|(shared, clocks)| {
+            let seen = lock(&shared.upgrade()?.slow).last_seen?;
+            Some(clocks.now().since(seen))
+        });
+        ago.is_some_and(|ago| ago < SLOW_KEPT)
+    }
 }
 
 /// Last heartbeat of a kind to a member.
@@ -79,7 +113,8 @@ struct Heartbeat {
 
 /// Returns `true` if tokio can run tasks on another thread while this one is busy.
 pub(crate) fn has_other_threads() -> bool {
-    Handle::current().runtime_flavor() != RuntimeFlavor::CurrentThread
+    Handle::try_current()
+        .is_ok_and(|runtime| runtime.runtime_flavor() != RuntimeFlavor::CurrentThread)
 }
 
 impl Repeater {
@@ -187,6 +222,7 @@ impl Shared {
         } else if lasts > LONGEST {
             return Some(Vec::new());
         }
+        lock(&self.slow).on_repeat(since, now);
         let mut sent = self.sent();
         sent.retain(|heartbeat| since.since(heartbeat.at) < OLD);
         let frame = |one: &Heartbeat| (one.to, one.connection, one.frame.clone());

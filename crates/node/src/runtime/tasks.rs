@@ -14,6 +14,7 @@ use std::task::{Context, Poll};
 use tokio::task::{JoinError, JoinHandle};
 
 use super::BoxFuture;
+use super::heartbeats::has_other_threads;
 use super::threads::{before_disk, is_simulated};
 
 type AnyOutput = Box<dyn Any + Send>;
@@ -83,6 +84,22 @@ pub(crate) fn spawn_blocking_future<T: Send + 'static>(
         return spawn(work);
     }
     spawn_blocking(|| tokio::runtime::Handle::current().block_on(work))
+}
+
+/// Runs `work` on this thread, while another one takes over the tasks that wait for it. A runtime
+/// with one thread has no other.
+pub(crate) fn leave_worker<T>(work: impl FnOnce() -> T) -> T {
+    fn run(work: &mut dyn FnMut()) {
+        if has_other_threads() {
+            tokio::task::block_in_place(work);
+        } else {
+            work();
+        }
+    }
+    let mut work = Some(work);
+    let mut result = None;
+    run(&mut || result = work.take().map(|work| work()));
+    result.expect("it has run once")
 }
 
 fn delayed<T>(work: impl FnOnce() -> T + Send + 'static) -> BoxFuture<'static, T> {

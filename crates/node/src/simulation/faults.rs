@@ -32,6 +32,16 @@ impl Simulation {
         machine.wipe(network);
     }
 
+    /// Leaves a host this many free bytes on its disk, or any number. That lasts until the next call,
+    /// or until it loses the disk. The folders of machines on disk do not count.
+    ///
+    /// From its next start on, its journal has files of the real size, and so the real reserve.
+    pub fn set_free_space(&mut self, id: u64, bytes: Option<u64>) {
+        let amount = bytes.map_or("unlimited".into(), |bytes| format!("{bytes} bytes of"));
+        self.note(id, &format!("has {amount} free space"));
+        self.machine(id).0.set_free_space(bytes);
+    }
+
     /// Drops the program of a host, lets its copies take snapshots, and
     /// [shuts it down](crate::Cluster::shutdown).
     pub fn stop(&mut self, id: u64) {

@@ -24,6 +24,8 @@ const EPOCH: Duration = Duration::from_secs(1_800_000_000);
 const SKEW: Duration = Duration::from_millis(200);
 /// Time between the failure of a program and its next start.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
+/// Small, so that a short simulation fills and frees segments of the shared journal.
+const SEGMENT_BYTES: u64 = 128 << 10;
 
 pub(super) struct Machine {
     id: u64,
@@ -36,6 +38,7 @@ pub(super) struct Machine {
     boot: u64,
     dir: PathBuf,
     disk: MemDisk,
+    segment_bytes: Option<u64>,
     usual_disk_time: Duration,
     epoch: Duration,
     next: Rc<Next>,
@@ -76,6 +79,7 @@ impl Machine {
             boot: 0,
             dir: world.dir.join(name(id)),
             disk: MemDisk::new(),
+            segment_bytes: Some(SEGMENT_BYTES),
             usual_disk_time: Duration::from_millis([0, 1, 5][rng.below(3) as usize]),
             epoch: rng.duration(EPOCH, EPOCH + SKEW),
             next,
@@ -92,6 +96,7 @@ impl Machine {
             boot: self.id << 32 | self.boot,
             dir: self.dir.clone(),
             disk: self.disk.clone(),
+            segment_bytes: self.segment_bytes,
             disk_time: self.usual_disk_time.into(),
             epoch: self.epoch,
             rng: self.rng.fork().into(),
@@ -148,6 +153,14 @@ impl Machine {
         self.lose_power(network);
         self.disk = MemDisk::new();
         remove_directory(&self.dir).expect("the simulation has made it");
+    }
+
+    pub(super) fn set_free_space(&mut self, bytes: Option<u64>) {
+        let used = self.disk.used_by(|_| true);
+        self.disk
+            .set_capacity(bytes.map(|free| used.saturating_add(free)));
+        // The reserve of a full disk is a part of a segment.
+        self.segment_bytes = None;
     }
 
     /// Sets the longest wait for the disk until the process ends. `None` is the usual one.

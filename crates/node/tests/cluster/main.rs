@@ -13,6 +13,8 @@ mod limits;
 #[cfg(feature = "policy")]
 mod managed;
 mod membership;
+#[cfg(feature = "policy")]
+mod neighbours;
 mod on_disk;
 mod panics;
 mod power_loss;

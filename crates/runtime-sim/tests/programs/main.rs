@@ -3,6 +3,8 @@
 mod backups;
 mod bugs;
 mod disks;
+mod founders;
+mod full_disks;
 mod hosts;
 #[path = "../../../quorate/examples/jobs/simulated.rs"]
 mod jobs;

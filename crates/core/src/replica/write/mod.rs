@@ -127,7 +127,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if self.disks.may_lack_space()
             && let Some(refusal) = self.disk_space(clock.now).refusal()
             && is_command
-            && self.state.machine.adds_data(&command)
+            && (self
+                .reserve
+                .room_for_new_commands()
+                .is_some_and(|room| room <= command.len() as u64)
+                || self.state.machine.adds_data(&command))
         {
             return Err(refusal);
         }
@@ -206,7 +210,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             || self.is_between_generations()
         {
             Some(Rejection::NotLeader { leader, epoch })
-        } else if self.disk_space(clock.now).stops_all() && self.adds_data(batch) {
+        } else if self.lacks_space_for(clock.now, batch) {
             Some(Rejection::NoRoom)
         } else if is_own {
             self.propose(clock, batch.clone(), out)
@@ -274,6 +278,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.time.reads.on_rejected(now, commands);
         } else {
             self.disks.on_proposed(weight);
+            self.reserve.on_taken(weight);
             self.throttle.on_proposed(now, weight);
         }
         rejected

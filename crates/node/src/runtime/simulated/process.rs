@@ -25,6 +25,8 @@ pub(crate) struct Process {
     pub(crate) boot: u64,
     pub(crate) dir: PathBuf,
     pub(crate) disk: MemDisk,
+    /// Size of the segments of its shared journal, unless they have the usual one.
+    pub(crate) segment_bytes: Option<u64>,
     /// Longest time that a job waits for the disk.
     pub(crate) disk_time: Cell<Duration>,
     /// Its wall clock at the beginning of the simulation.

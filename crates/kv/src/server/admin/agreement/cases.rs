@@ -128,6 +128,9 @@ pub(super) const WITH_CATALOG: &[Case] = &[
         scene.host(3).records.remove(&TENANT);
         scene.host(3).local.copies.insert(TENANT, copy);
     }),
+    ("slow_machine", |scene| {
+        scene.copy(3).slow_kind = Some(MACHINE.into())
+    }),
     ("held", |scene| scene.log().history = Some(2)),
     ("gets_no_data", |scene| {
         scene.copy(3).log.committed = Position(1);

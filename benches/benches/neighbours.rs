@@ -1,0 +1,171 @@
+//! The slowest write of a quiet tenant beside bad neighbours, and the cost of `MAY_BE_SLOW`.
+//!
+//! Three hosts share one runtime with two workers. Their directories are in `TMPDIR`.
+
+mod tenant;
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use quorate_core::{NodeId, ReadLevel};
+use quorate_node::{Client, Cluster, LogSpec, TestCluster};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use self::tenant::{Command, Tenant};
+
+type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+const SLOW: Duration = Duration::from_secs(3);
+const NEIGHBOURS: usize = 4;
+const ROUNDS: usize = 7;
+
+#[derive(Clone, Copy, Debug)]
+enum Neighbour {
+    Idle,
+    SlowCommand,
+    RowOfCommands,
+    SlowQuery,
+    SlowSnapshot,
+    Busy,
+}
+
+impl Neighbour {
+    async fn act<const SAYS_SO: bool>(self, host: Cluster, name: String, file: PathBuf) -> Result {
+        let log = host.log::<Tenant<SAYS_SO>>(&name).await?;
+        match self {
+            Self::Idle => sleep(SLOW).await,
+            Self::SlowCommand => log.execute(&Command::Sleep(SLOW)).await?.reply,
+            Self::RowOfCommands => _ = rate(&log, 32, Command::Sleep(SLOW / 150), SLOW).await?,
+            Self::SlowQuery => log.query(&SLOW).await?.reply,
+            Self::SlowSnapshot => {
+                log.execute(&Command::SlowSnapshots(SLOW / 3)).await?;
+                host.backup(&name, ReadLevel::Local, file).await?;
+            }
+            Self::Busy => _ = rate(&log, 64, small(), SLOW).await?,
+        }
+        Ok(())
+    }
+}
+
+/// Names the leader, so that the cluster moves none.
+fn spec() -> LogSpec {
+    LogSpec::default().hosts([1, 2, 3].map(NodeId))
+}
+
+fn small() -> Command {
+    Command::Write("x".repeat(256))
+}
+
+/// Repeats a command from several tasks, and returns the commands a second.
+async fn rate<const SAYS_SO: bool>(
+    log: &Client<Tenant<SAYS_SO>>,
+    clients: usize,
+    command: Command,
+    time: Duration,
+) -> Result<f64> {
+    let began = Instant::now();
+    let mut tasks = JoinSet::new();
+    for (log, command) in vec![(log.clone(), command); clients] {
+        tasks.spawn(async move {
+            let mut count = 0.0;
+            while began.elapsed() < time {
+                log.execute(&command).await?;
+                count += 1.0;
+            }
+            Ok(count)
+        });
+    }
+    let count: Result<f64> = tasks.join_all().await.into_iter().sum();
+    Ok(count? / began.elapsed().as_secs_f64())
+}
+
+async fn start() -> Result<TestCluster> {
+    Ok(TestCluster::start(3, |config| {
+        config
+            .machine("quick", Tenant::<false>::default)
+            .machine("slow", Tenant::<true>::default)
+    })
+    .await?)
+}
+
+/// Prints the slowest write beside neighbours that have never been slow before.
+async fn beside(neighbour: Neighbour) -> Result {
+    let cluster = start().await?;
+    let host = cluster.host(1);
+    let quiet = host.create::<Tenant<false>>("quiet", spec()).await?;
+    let names = (0..NEIGHBOURS).map(|number| number.to_string());
+    for name in names.clone() {
+        host.create::<Tenant<true>>(&name, spec()).await?;
+    }
+    while !host.health().await.is_ok() {
+        sleep(Duration::from_millis(100)).await;
+    }
+    let mut last = quiet.execute(&small()).await?.position;
+    let mut neighbours = JoinSet::new();
+    for name in names {
+        let file = cluster.dir(1).with_extension(&name);
+        neighbours.spawn(neighbour.act::<true>(host.clone(), name, file));
+    }
+    let mut slowest = Duration::ZERO;
+    let mut elections = 0;
+    while !neighbours.is_empty() {
+        // The pause counts, too: a blocked worker would hide in it.
+        let pause = Duration::from_millis(5);
+        let due = Instant::now() + pause;
+        sleep(pause).await;
+        let index = quiet.execute(&small()).await?.position;
+        slowest = slowest.max(due.elapsed());
+        // Each new leader commits an entry of its own.
+        elections += index.get() - last.next().get();
+        last = index;
+        neighbours.try_join_next().transpose()?.transpose()?;
+    }
+    println!("| {neighbour:?} | {slowest:.0?} | {elections} |");
+    cluster.shutdown().await;
+    Ok(())
+}
+
+async fn cost_of_saying_so() -> Result {
+    let cluster = start().await?;
+    let quick = cluster
+        .host(1)
+        .create::<Tenant<false>>("quick", spec())
+        .await?;
+    let slow = cluster
+        .host(1)
+        .create::<Tenant<true>>("slow", spec())
+        .await?;
+    for clients in [1, 256] {
+        let mut ratios = Vec::new();
+        for _ in 0..ROUNDS {
+            let time = Duration::from_millis(500);
+            let usual = rate(&quick, clients, small(), time).await?;
+            ratios.push(rate(&slow, clients, small(), time).await? / usual);
+        }
+        ratios.sort_by(f64::total_cmp);
+        println!(
+            "{clients} clients: MAY_BE_SLOW leaves {:.2} of the rate",
+            ratios[ROUNDS / 2]
+        );
+    }
+    cluster.shutdown().await;
+    Ok(())
+}
+
+#[tokio::main(worker_threads = 2)]
+async fn main() -> Result {
+    use Neighbour::{Busy, Idle, RowOfCommands, SlowCommand, SlowQuery, SlowSnapshot};
+    println!("| {NEIGHBOURS} neighbours | slowest write | elections |\n|---|---:|---:|");
+    for neighbour in [
+        Idle,
+        SlowCommand,
+        RowOfCommands,
+        SlowQuery,
+        SlowSnapshot,
+        Busy,
+    ] {
+        tokio::spawn(beside(neighbour)).await??;
+    }
+    cost_of_saying_so().await
+}
