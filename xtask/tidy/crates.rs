@@ -81,7 +81,18 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
             &[],
         ),
         // They use only what any other program has.
-        "quorate-tutorial" | "quorate-sqlite" | "quorate-runtime-sim" => (&["quorate"], &[]),
+        "quorate-tutorial" | "quorate-sqlite" => (&["quorate"], &[]),
+        // Its tests share files with those of the node.
+        "quorate-runtime-sim" => (
+            &["quorate"],
+            &[
+                "quorate-cluster",
+                "quorate-core",
+                "quorate-node",
+                "quorate-raft",
+                "quorate-transport",
+            ],
+        ),
         "quorate" | "quorate-kv" | "quorate-benches" => return None,
         // Core, handoff, and every crate without a rule.
         _ => (&[], &[]),

@@ -29,6 +29,8 @@
 //! `RUSTFLAGS="--cfg tokio_unstable"`.
 
 mod faults;
+#[doc(hidden)]
+pub mod internals;
 mod machine;
 mod program;
 mod seeds;

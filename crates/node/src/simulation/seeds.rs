@@ -1,5 +1,6 @@
 //! Runs a test for each seed, and reports its failure.
 
+use std::cell::Cell;
 use std::panic::{self, AssertUnwindSafe};
 use std::rc::Rc;
 use std::sync::Once;
@@ -10,6 +11,11 @@ use crate::runtime::simulated::{Failure, Process, Record, name};
 
 /// Variable that replaces the seeds of all tests by one.
 const SEED: &str = "QUORATE_SEED";
+
+thread_local! {
+    /// Part of the message of the panics that do not fail the run on this thread.
+    pub(super) static EXPECTED_PANIC: Cell<Option<&'static str>> = const { Cell::new(None) };
+}
 
 /// Runs `test` once for each seed, or only for that in the variable `QUORATE_SEED`. Call it from a
 /// plain `#[test]`, outside any runtime.
@@ -57,6 +63,7 @@ pub fn run_seed(seed: u64, test: &mut dyn FnMut(&mut Simulation)) -> Result<u64,
         "a simulation has runtimes of its own: use `#[test]`, not `#[tokio::test]`"
     );
     notice_panics();
+    EXPECTED_PANIC.set(None);
     let record = Record::begin();
     let mut simulation = Simulation::new(seed, Rc::clone(&record));
     if panic::catch_unwind(AssertUnwindSafe(|| test(&mut simulation))).is_err() {
@@ -80,6 +87,12 @@ fn notice_panics() {
                 }
                 let text = info.to_string();
                 let (place, message) = text.split_once(":\n").unwrap_or((&text, "a panic"));
+                if EXPECTED_PANIC
+                    .get()
+                    .is_some_and(|part| message.contains(part))
+                {
+                    return;
+                }
                 record.fail(format!("{message} ({who} {place})"));
             }
             former(info);

@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 use tokio::time::timeout;
 
 use crate::harness::{
-    Cluster, Counters, Member, count, increment, increment_surely, status, until, within,
+    Cluster, Counters, Member, count, increment, increment_surely, status, within,
 };
 use crate::hooked::HookedDisk;
 
@@ -111,44 +111,6 @@ async fn what_was_acknowledged_survives_power_losses_of_all_members_at_once() {
             "{acknowledged} were acknowledged, {counted} are there"
         );
     }
-    cluster.agree().await;
-    cluster.stop().await;
-}
-
-#[tokio::test]
-async fn a_full_disk_refuses_writes_and_serves_again_once_there_is_room() {
-    let (cluster, disks) = on_memory().await;
-    let leader = cluster.member(cluster.leader().await).clone();
-    increment(&leader, "a").await.unwrap();
-    // Existing files may stay, but no space is left for new ones.
-    for disk in &disks {
-        disk.set_capacity(Some(0));
-    }
-    let filler = Bytes::from(vec![b'x'; 64 << 10]);
-    let refused = within(async {
-        loop {
-            match leader.propose(filler.clone()).await {
-                Ok(_) => {}
-                Err(failure) => return failure,
-            }
-        }
-    })
-    .await;
-    // Once every disk is full, there is no leader: an entry that no member can append is certainly not applied.
-    assert!(
-        matches!(
-            refused,
-            RequestError::NoRoom | RequestError::NotLeader { .. } | RequestError::Unknown
-        ),
-        "{refused}"
-    );
-    until(&leader, |status| !status.journal.has_room).await;
-    for disk in &disks {
-        disk.set_capacity(None);
-    }
-    increment_surely(&leader, "a").await;
-    until(&leader, |status| status.journal.has_room).await;
-    assert!(count(&leader, ReadLevel::Linearizable, "a").await.0 >= 2);
     cluster.agree().await;
     cluster.stop().await;
 }

@@ -1,8 +1,10 @@
 //! Cluster in one process. Every member has its own directory and port.
+//!
+//! The tests of `quorate-runtime-sim` use this file too, with directories on a simulated disk.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_core::{
@@ -11,8 +13,9 @@ use quorate_core::{
 };
 use quorate_node::{Applied, Digest, Node, NodeConfig, NodeStatus, StartError};
 use quorate_raft::{Raft, RaftConfig};
-use tempfile::TempDir;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{TempDir, temp_dir};
 
 /// Time limit for every step of a test.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
@@ -127,7 +130,7 @@ impl Cluster {
         let mut this = Self {
             members: BTreeMap::new(),
             voters: (1..=size).map(NodeId).collect(),
-            dir: tempfile::tempdir().unwrap(),
+            dir: temp_dir(),
             tune,
         };
         for id in this.voters.clone() {

@@ -29,3 +29,9 @@ mod together;
 mod typed;
 mod typed_state;
 mod wiped;
+
+use tempfile::TempDir;
+
+fn temp_dir() -> TempDir {
+    tempfile::tempdir().unwrap()
+}

@@ -1,20 +1,13 @@
-//! Members that join and leave while others write.
+//! A member that joins, and transfers of leadership.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use quorate_core::{
-    AutoPromotion, Change, ChangeError, Member as ClusterMember, NodeId, ReadLevel, RequestError,
-    RoleKind,
-};
+use quorate_core::{Change, ChangeError, Member as ClusterMember, NodeId, RoleKind};
 use quorate_node::{Node, OrderError};
 use quorate_raft::Raft;
 use tokio::time::sleep;
 
-use crate::harness::{
-    Cluster, Counters, Member, PATIENCE, count, increment, increment_surely, status, until, within,
-};
+use crate::harness::{Cluster, Counters, Member, PATIENCE, status, within};
 
 /// Starts a member as its operator would: as a learner that knows the founders.
 async fn join(cluster: &mut Cluster, id: NodeId) -> Member {
@@ -61,81 +54,6 @@ async fn change(cluster: &Cluster, change: Change) {
     }
 }
 
-/// Adds a member, waits until it has caught up, and gives it a vote.
-async fn grow(cluster: &mut Cluster, id: NodeId) {
-    let node = join(cluster, id).await;
-    let member = ClusterMember::learner(id, node.address());
-    change(cluster, Change::Add(member)).await;
-    let behind = status(cluster.member(leading(cluster).await)).log.committed;
-    until(&node, |status| status.applied >= behind).await;
-    assert_eq!(status(&node).log.role, RoleKind::Learner);
-    change(cluster, Change::Promote(id)).await;
-}
-
-/// Writes through a member until told to stop. Returns the number of acknowledged writes, the number of writes in
-/// doubt, and the longest time without an acknowledgement.
-async fn write(member: Member, stop: Arc<AtomicBool>) -> (u64, u64, Duration) {
-    let (mut acknowledged, mut unknown, mut gap, mut last) = (0, 0, Duration::ZERO, Instant::now());
-    while !stop.load(Ordering::Relaxed) {
-        match increment(&member, "n").await {
-            Ok(_) => {
-                acknowledged += 1;
-                gap = gap.max(last.elapsed());
-                last = Instant::now();
-            }
-            Err(RequestError::Unknown) => unknown += 1,
-            Err(_) => sleep(Duration::from_millis(5)).await,
-        }
-    }
-    (acknowledged, unknown, gap)
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_grows_from_three_to_five_and_shrinks_to_three_others_under_load() {
-    let mut cluster = Cluster::start(3).await;
-    cluster.leader().await;
-    let stop = Arc::<AtomicBool>::default();
-    // Member 3 is never removed.
-    let writer = tokio::spawn(write(cluster.member(NodeId(3)).clone(), Arc::clone(&stop)));
-    for id in [4, 5].map(NodeId) {
-        grow(&mut cluster, id).await;
-    }
-    let configuration = status(cluster.member(cluster.leader().await)).configuration;
-    assert_eq!(configuration.to_string(), "1 2 3 4 5");
-    for id in [1, 2].map(NodeId) {
-        change(&cluster, Change::Remove(id)).await;
-        let gone = cluster.members.remove(&id).unwrap();
-        gone.stop().await;
-    }
-    let leader = cluster.leader().await;
-    assert!(leader > NodeId(2));
-    sleep(Duration::from_millis(200)).await;
-    stop.store(true, Ordering::Relaxed);
-    let (acknowledged, unknown, gap) = within(writer).await.unwrap();
-    let (counted, _) = count(cluster.member(leader), ReadLevel::Linearizable, "n").await;
-    assert!(acknowledged > 0);
-    assert!(
-        (acknowledged..=acknowledged + unknown).contains(&counted),
-        "{counted} counted, {acknowledged} acknowledged, {unknown} unknown"
-    );
-    // A leader that is removed transfers leadership. If that fails, an election starts after at most twice the timeout.
-    let election = 2 * cluster.configs(NodeId(3)).1.election_timeout;
-    assert!(gap < election, "{gap:?} without a write");
-    cluster.agree().await;
-    // No member has links to the removed one.
-    within(async {
-        while cluster
-            .members
-            .values()
-            .any(|member| member.links().iter().any(|link| link.peer < NodeId(3)))
-        {
-            sleep(Duration::from_millis(20)).await;
-        }
-    })
-    .await;
-    cluster.stop().await;
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_is_handed_over_and_a_member_without_a_vote_does_not_get_it() {
     let mut cluster = Cluster::start(3).await;
@@ -152,30 +70,5 @@ async fn leadership_is_handed_over_and_a_member_without_a_vote_does_not_get_it()
     // A former leader forwards the order to the new one.
     let back = within(cluster.member(leader).transfer(Some(leader))).await;
     assert_eq!(back.unwrap().to, leader);
-    cluster.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn learners_that_wish_for_a_vote_or_a_place_get_it_by_themselves() {
-    let mut cluster = Cluster::start(3).await;
-    let leader = cluster.member(cluster.leader().await).clone();
-    for _ in 0..20 {
-        increment(&leader, "n").await.unwrap();
-    }
-    let wishes = [
-        (4, AutoPromotion::Vote, "1 2 3 4"),
-        (5, AutoPromotion::Replace(NodeId(2)), "1 3 4 5"),
-    ];
-    for (id, wish, members) in wishes {
-        let node = join(&mut cluster, NodeId(id)).await;
-        let member = ClusterMember::learner(NodeId(id), node.address()).with_auto_promotion(wish);
-        change(&cluster, Change::Add(member)).await;
-        until(&node, |status| status.configuration.to_string() == members).await;
-    }
-    let gone = cluster.members.remove(&NodeId(2)).unwrap();
-    gone.stop().await;
-    let leader = cluster.member(leading(&cluster).await).clone();
-    assert_eq!(increment_surely(&leader, "n").await.reply, 21);
-    cluster.agree().await;
     cluster.stop().await;
 }

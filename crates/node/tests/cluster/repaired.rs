@@ -6,7 +6,7 @@ use quorate_core::NodeId;
 use quorate_journal::{FileDisk, SegmentItem};
 use quorate_node::{Keep, StopReason, repair};
 
-use crate::harness::{Cluster, increment, increment_surely, status, within};
+use crate::harness::{Cluster, increment_surely, within};
 use crate::returning::{counts_without_the_third, until_readmitted};
 
 async fn written(size: u64) -> Cluster {
@@ -87,30 +87,6 @@ async fn a_member_that_was_down_meanwhile_accepts_the_new_disk() {
     }
     increment_surely(cluster.member(leader), "a").await;
     cluster.agree().await;
-    cluster.stop().await;
-}
-
-/// Two of three have lost everything. The third one may lack what only they had confirmed.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn repaired_members_never_make_up_a_quorum() {
-    let mut cluster = written(3).await;
-    let all: Vec<_> = cluster.members.keys().copied().collect();
-    for id in &all {
-        cluster.stop_member(*id).await;
-    }
-    for id in &all[1..] {
-        repair(&cluster.configs(*id).0, Keep::Nothing).unwrap();
-    }
-    for id in &all {
-        cluster.start_member(*id).await.unwrap();
-    }
-    let refused = increment(cluster.member(all[0]), "a").await;
-    assert!(refused.is_err(), "{refused:?}");
-    assert!(
-        all[1..]
-            .iter()
-            .all(|id| status(cluster.member(*id)).applied.0 == 0)
-    );
     cluster.stop().await;
 }
 

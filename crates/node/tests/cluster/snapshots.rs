@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate_core::{NodeId, Position, ReadLevel, SnapshotMeta};
+use quorate_core::{NodeId, Position, ReadLevel};
 use quorate_node::{Node, NodeConfig, StartError};
 use quorate_raft::{Raft, RaftConfig};
 
@@ -106,65 +106,6 @@ async fn a_follower_that_has_missed_a_twentieth_of_the_state_gets_at_most_a_tent
     cluster.stop().await;
 }
 
-/// Slows down transfers to about two seconds, in which many newer snapshots are taken.
-fn slowly(config: &mut NodeConfig, raft: &mut RaftConfig) {
-    often(config, raft);
-    config.replica.snapshot_bytes_per_second = 200_000;
-}
-
-/// Returns a restarted member that needs a snapshot to catch up, and the leader.
-async fn behind(cluster: &mut Cluster) -> (Member, NodeId) {
-    let follower = cluster.follower().await;
-    let last = status(&cluster.stop_member(follower).await).log.last;
-    let leader = cluster.leader().await;
-    fill_until_compacted(cluster.member(leader), last).await;
-    (cluster.start_member(follower).await.unwrap(), leader)
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_transfer_that_takes_longer_than_snapshots_are_apart_ends_all_the_same() {
-    let mut cluster = Cluster::start_tuned(3, slowly).await;
-    let (back, leader) = behind(&mut cluster).await;
-    let leader = cluster.member(leader).clone();
-    let begun = status(&leader).snapshot;
-    let goal = status(&leader).log.committed;
-    let load = async {
-        loop {
-            fill(&leader, 50).await;
-        }
-    };
-    tokio::select! {
-        () = load => {}
-        () = until(&back, |status| status.applied >= goal) => {}
-    }
-    let newest = status(&leader).snapshot;
-    // A snapshot is taken every sixteen commands.
-    let at = |taken: Option<SnapshotMeta>| taken.map_or(0, |taken| taken.position.0);
-    assert!(at(newest) > at(begun) + 100, "{begun:?}, {newest:?}");
-    cluster.agree().await;
-    cluster.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_transfer_whose_sender_stops_ends_by_another() {
-    let mut cluster = Cluster::start_tuned(3, slowly).await;
-    let (back, leader) = behind(&mut cluster).await;
-    let goal = status(cluster.member(leader)).log.committed;
-    let dir = cluster.dir(status(&back).id);
-    within(async {
-        while received(&dir) == 0 {
-            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-        }
-    })
-    .await;
-    assert!(status(&back).applied < goal);
-    cluster.stop_member(leader).await;
-    until(&back, |status| status.applied >= goal).await;
-    increment_surely(&back, "a").await;
-    cluster.agree().await;
-    cluster.stop().await;
-}
-
 /// Makes member 1 send snapshots so slowly that none arrives.
 fn spared(config: &mut NodeConfig, raft: &mut RaftConfig) {
     often(config, raft);
@@ -202,15 +143,6 @@ async fn a_member_fetches_from_another_that_does_not_lead() {
     assert_eq!(cluster.leader().await, NodeId(1));
     cluster.agree().await;
     cluster.stop().await;
-}
-
-/// Returns the size of a snapshot that is being received.
-fn received(dir: &Path) -> u64 {
-    let files = std::fs::read_dir(dir).unwrap().map(Result::unwrap);
-    let parts = files.filter(|file| file.file_name().to_string_lossy().ends_with(".part"));
-    parts
-        .filter_map(|file| Some(file.metadata().ok()?.len()))
-        .sum()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

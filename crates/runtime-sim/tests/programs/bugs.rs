@@ -87,6 +87,10 @@ fn find_and_mend(hint: &str, test: impl Fn(&mut Simulation, bool)) {
 }
 
 #[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
 fn a_reply_that_depends_on_the_order_of_a_hash_set() {
     find("`HashSet`", |world| world.start(3, write::<Unordered>));
 }

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use quorate::simulation::{Outcome, SimulatedHost, Simulation, simulate};
 use quorate::{ClientError, ClusterClient, LogSpec, NodeId, Policy, Position};
-use tokio::time::sleep;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
 use crate::queue::{Command, Queue};
 
@@ -319,5 +320,40 @@ fn a_watch_does_not_go_back_to_a_copy_that_is_cut_off() {
             world.heal();
             world.settle();
         }
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn short_timeouts_get_past_a_host_that_is_not_heard() {
+    simulate(0..2, |world| {
+        start(world, 3, "raft");
+        let step = watch::Sender::new("started");
+        let shared = step.clone();
+        let client = world.client(async move |mut config| {
+            config.members.truncate(2);
+            // No attempt runs into its own timeout.
+            config.timeouts.patience = SECOND * 180;
+            let remote = ClusterClient::connect_with(config.clone()).await.unwrap();
+            let log = remote.log::<Queue>("a").await.unwrap();
+            shared.send_replace("connected");
+            shared.subscribe().wait_for(|step| *step == "cut").await?;
+            let calls = async || {
+                log.query(&()).await.unwrap();
+                remote.log::<Queue>("a").await.unwrap();
+                ClusterClient::connect_with(config.clone()).await.unwrap();
+            };
+            let attempts = async { while timeout(SECOND, calls()).await.is_err() {} };
+            timeout(SECOND * 90, attempts).await?;
+            shared.send_replace("served");
+            Ok(())
+        });
+        world.wait_until("the client is connected", || *step.borrow() == "connected");
+        world.cut(client, 1);
+        step.send_replace("cut");
+        world.wait_until("the client is served", || *step.borrow() == "served");
     });
 }

@@ -1,4 +1,7 @@
 //! A database in the simulation, where its folder is real and its log is not.
+//!
+//! This runs without a seed for tokio, so it has to pass in any order of tasks: it draws no faults,
+//! and lets the cluster settle before it orders a fault or makes a call.
 
 use quorate::LogSpec;
 use quorate::simulation::simulate;

@@ -1,266 +1,31 @@
-//! Backups and restores, also without the quorum of the catalog.
+//! Backups in real files.
 
-use quorate_core::{Position, Timestamp};
-use quorate_node::{ClientError, ClusterClient};
+use quorate_node::TestCluster;
 
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn logs_outlive_the_catalog_and_a_new_cluster_begins_with_their_backups() {
-    let (mut hosts, new) = tokio::join!(Hosts::start(5), Hosts::start(3));
-    let place = spec("raft").hosts([4, 5].map(NodeId));
-    assert_eq!(add(&hosts[1].create("a", place).await.unwrap(), 5).await, 5);
-    for id in 3..=5 {
-        let health = hosts
-            .until(id, |it| it.is_settled() && it.logs.len() == 1)
-            .await;
-        assert_eq!(health.catalog.hosts, [1, 2, 3].map(NodeId));
-    }
-    for id in 1..=5 {
-        hosts.stop_host(id).await;
-    }
-    // Their ports for clients are new, which the catalog cannot learn.
-    for id in 3..=5 {
-        hosts.start_host(id).await;
-    }
-    let client = ClusterClient::connect(hosts[4].client_address())
+async fn backups_of_a_running_and_of_a_stopped_host_are_restored() {
+    let cluster = TestCluster::start(1, |config| config.machine("sum", Sum::default));
+    let mut cluster = cluster.await.unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let file = |name| dir.path().join(name);
+    let host = cluster.host(1);
+    let log = host.create("a", spec("raft")).await.unwrap();
+    add(&log, 5).await;
+    host.backup("a", ReadLevel::Linearizable, file("running"))
         .await
         .unwrap();
-    assert_eq!(add(&client.log("a").await.unwrap(), 1).await, 6);
-    assert_eq!(
-        add(&hosts[3].create("a", spec("raft")).await.unwrap(), 1).await,
-        7
-    );
-    assert!(!hosts[3].health().await.catalog.serves);
-    let file = hosts.dir.path().join("a.backup");
-    hosts[3]
-        .backup("a", ReadLevel::Linearizable, &file)
-        .await
-        .unwrap();
+    add(&log, 1).await;
+    cluster.stop(1).await;
+    Cluster::backup_stopped(&cluster.dir(1), "a", Sum::default, file("stopped")).unwrap();
 
-    let restore = async |policy: &str| {
-        let log = new[2].restore::<Sum>(policy, spec(policy), &file).await;
-        assert_eq!(add(&log.unwrap(), 1).await, 8);
-        assert_eq!(new[2].catalog().find(policy).unwrap().1.hosts.len(), 3);
-    };
-    let all = async {
-        tokio::join!(
-            restore("raft"),
-            restore("paxos"),
-            restore("primary-backup/push/quorum"),
-            restore("primary-backup/push/one/local")
-        )
-    };
-    let restored = tokio::time::timeout(PATIENCE, Box::pin(all)).await;
-    assert!(restored.is_ok(), "{}", new[2].health().await);
-    assert!(refusal(new[1].restore::<Sum>("raft", spec("raft"), &file).await).contains("exists"));
-    std::fs::write(&file, "something else").unwrap();
-    assert!(
-        refusal(new[1].restore::<Sum>("b", spec("raft"), &file).await)
-            .contains("another kind of file")
-    );
-    assert_eq!(new[1].catalog().find("b"), None);
-    tokio::join!(hosts.stop(), new.stop());
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_directory_of_the_last_host_gives_backups_without_any_quorum() {
-    let (mut hosts, new) = tokio::join!(Hosts::start(3), Hosts::start(1));
-    let policies = ["raft", "paxos/pull", "primary-backup/push/quorum"];
-    for policy in policies {
-        // Both copies are needed for a write, so both have it.
-        let place = spec(policy).hosts([2, 3].map(NodeId));
-        assert_eq!(
-            add(&hosts[1].create(policy, place).await.unwrap(), 5).await,
-            5
-        );
+    let host = cluster.restart(1).await.unwrap();
+    for (name, expected) in [("running", 5), ("stopped", 6)] {
+        soon(host.restore::<Sum>(name, spec("raft"), file(name)))
+            .await
+            .unwrap();
+        assert_eq!(sum(host, name).await, expected);
     }
-    let place = spec("raft").hosts([NodeId(3)]);
-    assert_eq!(
-        add(&hosts[1].create("alone", place).await.unwrap(), 5).await,
-        5
-    );
-    for id in 1..=3 {
-        hosts.kill_host(id).await;
-    }
-    let file = hosts.dir.path().join("backup");
-    let backup = |host, name| Cluster::backup_stopped(&hosts.dir(host), name, Sum::default, &file);
-    for name in policies.into_iter().chain(["alone"]) {
-        assert_eq!(backup(3, name).unwrap().damage, None);
-        assert_eq!(
-            add(&new[1].restore(name, spec("raft"), &file).await.unwrap(), 1).await,
-            6
-        );
-    }
-    let [mut longer, mut later] = [3, 3].map(|host| backup(host, "raft").unwrap());
-    longer.last.0 = longer.last.0.plus(100);
-    later.last.1.round += 1;
-    assert!(later.recency() > longer.recency());
-    let good = std::fs::read(&file).unwrap();
-    let said = refusal(Cluster::backup_stopped(
-        &hosts.dir(3),
-        "raft",
-        || Panics,
-        &file,
-    ));
-    assert!(
-        said.contains("has panicked") && said.contains("no 5"),
-        "{said}"
-    );
-    assert_eq!(std::fs::read(&file).unwrap(), good);
-    assert!(refusal(backup(2, "alone")).contains("no copy of this log"));
-    assert!(refusal(backup(3, "other")).contains("has no log"));
-    assert!(refusal(backup(4, "alone")).contains("no readable catalog"));
-    new.stop().await;
-}
-
-/// Machine with the commands of [`Sum`], which panics at each.
-#[derive(Clone, Serialize, Deserialize)]
-struct Panics;
-
-impl TypedStateMachine for Panics {
-    type Command = u64;
-    type Reply = u64;
-
-    fn apply(&mut self, _: ApplyContext, amount: u64) -> u64 {
-        panic!("no {amount}")
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn restore_replaces_a_log_while_a_program_creates_it_and_after_it_has_lost_its_quorum() {
-    let mut hosts = Hosts::start(3).await;
-    let file = hosts.dir.path().join("backup");
-    let former = hosts[1].create("a", spec("raft")).await.unwrap();
-    add(&former, 5).await;
-    hosts[1]
-        .backup("a", ReadLevel::Linearizable, &file)
-        .await
-        .unwrap();
-    add(&former, 1).await;
-    let program = async {
-        loop {
-            let log = hosts[2].create::<Sum>("a", spec("raft")).await.unwrap();
-            match log
-                .read(ReadLevel::Linearizable, &())
-                .await
-                .map(|read| read.reply)
-            {
-                Ok(5) => break,
-                Ok(6) | Err(ClientError::Gone) => {}
-                other => panic!("{other:?}"),
-            }
-        }
-    };
-    let restore = async {
-        let log = hosts[3].restore_replacing::<Sum>("a", spec("raft"), &file);
-        log.await.unwrap();
-        assert!(matches!(former.execute(&1).await, Err(ClientError::Gone)));
-    };
-    let both = Box::pin(async { tokio::join!(program, restore) });
-    tokio::time::timeout(PATIENCE, both).await.unwrap();
-    assert_eq!(hosts[3].catalog().logs.len(), 1);
-
-    // A free name needs no replacement.
-    let alone = spec("raft").hosts([NodeId(3)]);
-    add(
-        &hosts[3].restore_replacing("b", alone, &file).await.unwrap(),
-        1,
-    )
-    .await;
-    hosts.kill_host(3).await;
-    let rescue = Box::pin(hosts[1].restore_replacing::<Sum>("b", spec("paxos"), &file));
-    tokio::time::timeout(PATIENCE, rescue)
-        .await
-        .unwrap()
-        .unwrap();
-    assert_eq!(sum(&hosts[2], "b").await, 5);
-    hosts.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn default_copies_grow_to_three_after_a_restore_and_block_no_drain() {
-    let mut hosts = Hosts::start(1).await;
-    let file = hosts.dir.path().join("backup");
-    add(&hosts[1].create("made", spec("raft")).await.unwrap(), 5).await;
-    hosts[1]
-        .backup("made", ReadLevel::Linearizable, &file)
-        .await
-        .unwrap();
-    hosts[1]
-        .restore::<Sum>("restored", spec("raft"), &file)
-        .await
-        .unwrap();
-    hosts[1]
-        .create::<Sum>("chosen", spec("raft").copies(1))
-        .await
-        .unwrap();
-    let has = |health: &Health, copies: [usize; 3]| {
-        health.is_settled() && health.logs.iter().map(|log| log.hosts.len()).eq(copies)
-    };
-    for (id, copies) in [(2, [1, 1, 1]), (3, [3, 3, 1])] {
-        let seeds = [(NodeId(1), &hosts.addresses[0])];
-        let config = ClusterConfig::new(NodeId(id), hosts.dir(id), seeds);
-        hosts.start_with(config.machine("sum", Sum::default)).await;
-        let is_grown = |health: &Health| health.hosts.len() as u64 == id && has(health, copies);
-        let notes = hosts.until(1, is_grown).await.notes.concat();
-        assert!(
-            notes.contains("log \"chosen\" has only one copy"),
-            "{notes}"
-        );
-    }
-    hosts[2].drain(NodeId(1)).await.unwrap();
-    hosts.until(2, |health| has(health, [2, 2, 1])).await;
-    assert_eq!(sum(&hosts[3], "restored").await, 5);
-    hosts.stop().await;
-}
-
-/// Replies with the log time of each command.
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Times;
-
-impl TypedStateMachine for Times {
-    type Command = ();
-    type Reply = Timestamp;
-
-    fn apply(&mut self, at: ApplyContext, (): ()) -> Timestamp {
-        at.time
-    }
-}
-
-impl Queryable for Times {
-    type Query = ();
-    type Answer = ();
-
-    fn query(&self, (): ()) {}
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn no_index_repeats_after_a_restore_and_a_feed_tells_the_time_of_each_command() {
-    let mut hosts = Hosts::new(1);
-    hosts
-        .start_with(hosts.config(1).machine("times", Times::default))
-        .await;
-    let file = hosts.dir.path().join("backup");
-    Cluster::backup_machine_at(&Times, "times", Position(500), &file).unwrap();
-    let mut log = soon(hosts[1].restore::<Times>("a", spec("raft"), &file))
-        .await
-        .unwrap();
-    let mut last = Position(500);
-    for _ in 0..3 {
-        let first = log.execute(&()).await.unwrap();
-        assert!(first.position > last, "{} after {last}", first.position);
-        let entry = log.feed(first.position).next().await.unwrap();
-        assert_eq!(entry.time, Some(first.reply));
-        last = first.position;
-        let writer = async {
-            while let Ok(applied) = log.execute(&()).await {
-                last = applied.position;
-            }
-        };
-        let restore = hosts[1].restore_replacing("a", spec("raft"), &file);
-        let ((), new) = soon(Box::pin(async { tokio::join!(writer, restore) })).await;
-        log = new.unwrap();
-    }
-    hosts.stop().await;
+    cluster.shutdown().await;
 }

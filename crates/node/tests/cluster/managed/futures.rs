@@ -1,21 +1,16 @@
-//! Clients whose futures are dropped or not polled, that are idle, or that outlive their runtime.
+//! Clients whose futures are dropped or not polled, or that outlive their runtime.
 
 use std::pin::Pin;
-use std::time::Duration;
 
 use futures_util::FutureExt;
 use quorate_core::{ApplyContext, Position, ReadLevel, TypedStateMachine};
-use quorate_node::{Client, ClusterClient, QueryView, Queryable, TestCluster};
+use quorate_node::{Client, QueryView, Queryable, TestCluster};
 use serde::{Deserialize, Serialize};
-use tokio::io::copy_bidirectional;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::watch;
 use tokio::task::unconstrained;
-use tokio::time::{sleep, timeout};
 
 use super::clients::{connect, create};
-use super::{PATIENCE, Sum, add, eventually, soon};
+use super::{Sum, add, eventually, soon};
 
 /// Returns a cluster, and clients of its one log on host 1 and outside.
 async fn start(hosts: u64, policy: &str) -> (TestCluster, [Client<Sum>; 2]) {
@@ -127,21 +122,6 @@ async fn feeds_and_watches_answer_callers_who_never_wait() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_watch_that_was_left_alone_gives_the_present_answer() {
-    let (cluster, [_, log]) = start(1, "raft").await;
-    let mut watch = log.watch(&());
-    assert_eq!(watch.next().await.unwrap().reply, 0);
-    assert!(watch.next().now_or_never().is_none());
-    add(&log, 1).await;
-    sleep(Duration::from_millis(500)).await;
-    add(&log, 1).await;
-    // An answer may be outdated by the patience.
-    sleep(Duration::from_secs(3)).await;
-    assert_eq!(soon(watch.next()).await.unwrap().reply, 2);
-    cluster.shutdown().await;
-}
-
 #[test]
 fn a_client_works_while_its_first_runtime_stands_still_and_after_that_has_ended() {
     let hosts = Runtime::new().unwrap();
@@ -167,54 +147,4 @@ fn a_client_works_while_its_first_runtime_stands_still_and_after_that_has_ended(
         }));
     }
     hosts.block_on(cluster.shutdown());
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn short_timeouts_get_past_a_host_that_is_not_heard() {
-    let inner = super::free_address();
-    let outer = inner.replace("127.0.0.1", "127.0.0.2");
-    let route = TcpListener::bind(&outer).await.unwrap();
-    let mut hosts = super::Hosts::new(3);
-    hosts
-        .start_with(
-            hosts
-                .config(1)
-                .client_address(&outer)
-                .listen_on([127, 0, 0, 1].into()),
-        )
-        .await;
-    hosts.start_host(2).await;
-    hosts.start_host(3).await;
-    let (cut, is_cut) = watch::channel(false);
-    tokio::spawn(async move {
-        while let Ok((mut near, _)) = route.accept().await {
-            let mut far = TcpStream::connect(&inner).await.unwrap();
-            let mut is_cut = is_cut.clone();
-            tokio::spawn(async move {
-                tokio::select! {
-                    biased;
-                    () = is_cut.wait_for(|is_cut| *is_cut).map(drop) => sleep(PATIENCE).await,
-                    _ = copy_bidirectional(&mut near, &mut far) => {}
-                }
-            });
-        }
-    });
-    hosts[1]
-        .create::<Sum>("a", super::spec("raft"))
-        .await
-        .unwrap();
-    soon(hosts[1].until_settled()).await.unwrap();
-    let mut config = ClusterClient::config([&outer, hosts[2].client_address()]);
-    // No attempt runs into its own timeout.
-    config.timeouts.patience = 2 * PATIENCE;
-    let remote = ClusterClient::connect_with(config.clone()).await.unwrap();
-    let log = remote.log::<Sum>("a").await.unwrap();
-    cut.send_replace(true);
-    let calls = async || {
-        log.query(&()).await.unwrap();
-        remote.log::<Sum>("a").await.unwrap();
-        ClusterClient::connect_with(config.clone()).await.unwrap();
-    };
-    eventually(async || timeout(Duration::from_secs(1), calls()).await.is_ok()).await;
-    hosts.stop().await;
 }

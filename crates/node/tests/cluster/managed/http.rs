@@ -56,6 +56,7 @@ async fn one_port_has_metrics_probes_json_and_page_and_ends_with_its_host() {
     hosts.until(1, |health| !health.hosts[2].is_heard).await;
     assert_eq!(ask("GET /ok-to-stop").await.0, 503);
     assert!(ask("GET /metrics").await.2.contains("quorate_cluster_ok 0"));
+    assert!(hosts[1].metrics().await.contains("{log=\"log-0\"}"));
     let (_, head, body) = ask("GET /health").await;
     assert!(
         head.contains("application/json") && head.contains("nosniff"),

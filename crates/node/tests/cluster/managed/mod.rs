@@ -1,17 +1,19 @@
 //! Hosts of a `Cluster`, on real sockets and disks.
+//!
+//! A test that waits for seconds belongs in `crates/runtime-sim/tests/programs/managed`.
 
+#[cfg(feature = "tls")]
 mod admission;
 mod backups;
 mod clients;
-mod failures;
 mod futures;
-mod halts;
 #[cfg(feature = "metrics")]
 mod http;
 mod machines;
 mod moves;
 mod names;
 mod policies;
+mod rows;
 mod stops;
 mod watches;
 
@@ -113,11 +115,13 @@ impl Hosts {
         self.start_with(self.config(id)).await;
     }
 
+    #[cfg(any(feature = "metrics", feature = "tls"))]
     async fn stop_host(&mut self, id: u64) {
         self.running.remove(&id).unwrap().shutdown().await;
     }
 
     /// Stops a host, of which the others hear nothing from this call on.
+    #[cfg(feature = "metrics")]
     async fn kill_host(&mut self, id: u64) {
         use quorate_transport::{LinkFault, TrafficDirection};
 
@@ -140,17 +144,6 @@ impl Hosts {
             assert!(began.elapsed() < PATIENCE, "{health:#?}");
             sleep(Duration::from_millis(20)).await;
         }
-    }
-
-    /// Returns `true` if a host has files of the log with this number.
-    fn has_files(&self, id: u64, log: u32) -> bool {
-        let mut files = std::fs::read_dir(self.dir(id).join("logs")).unwrap();
-        files.any(|it| {
-            it.unwrap()
-                .file_name()
-                .to_string_lossy()
-                .starts_with(&format!("log-{log}."))
-        })
     }
 
     async fn stop(self) {

@@ -1,110 +1,25 @@
 //! Logs that change their hosts.
 
-use quorate_node::{ClusterEnd, HostState};
+use quorate_node::TestCluster;
 
 use super::*;
 
-/// Returns `true` if the log "a" has these hosts.
-fn is_on(health: &Health, hosts: [u64; 3]) -> bool {
-    health
-        .log("a")
-        .is_some_and(|log| log.hosts == hosts.map(NodeId))
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_host_of_a_grown_log_loses_its_disk_and_waits_for_the_others() {
-    let mut hosts = Hosts::start(3).await;
-    let log = hosts[1]
-        .create::<Sum>("a", spec("raft").hosts([NodeId(1)]))
+async fn a_moved_log_keeps_its_state_and_its_client() {
+    let cluster = TestCluster::start(2, |config| config.machine("sum", Sum::default));
+    let cluster = cluster.await.unwrap();
+    let host = cluster.host(1);
+    let log = host
+        .create("a", spec("raft").hosts([NodeId(1)]))
         .await
         .unwrap();
-    assert_eq!(add(&log, 5).await, 5);
-    hosts[2].set_copies("a", 3).await.unwrap();
-    hosts
-        .until(2, |it| it.is_settled() && is_on(it, [1, 2, 3]))
-        .await;
-    for id in 1..=3 {
-        hosts.stop_host(id).await;
-    }
-    std::fs::remove_dir_all(hosts.dir(1)).unwrap();
-
-    // That is longer than seeds listen before they found.
-    let brief = SessionConfig {
-        deadline: Duration::from_secs(6),
-        ..SessionConfig::default()
-    };
-    hosts.start_with(hosts.config(1).timeouts(brief)).await;
-    let said = refusal(hosts[1].create::<Sum>("a", spec("raft")).await);
-    assert!(said.contains("is empty, and waits for seed 2"), "{said}");
-    hosts.start_host(2).await;
-    hosts.start_host(3).await;
-    hosts
-        .until(1, |it| it.is_settled() && is_on(it, [1, 2, 3]))
-        .await;
-    assert_eq!(add(&hosts[2].log("a").await.unwrap(), 1).await, 6);
-
-    hosts[3].set_copies("a", 1).await.unwrap();
-    let health = hosts.until(3, Health::is_settled).await;
-    assert_eq!(health.log("a").unwrap().hosts.len(), 1);
-    assert_eq!(sum(&hosts[3], "a").await, 6);
-    hosts.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_moved_paxos_log_serves_without_its_old_host_and_a_new_voter() {
-    let mut hosts = Hosts::start(4).await;
-    let spec = spec("paxos").hosts([1, 2, 3].map(NodeId));
-    let log = hosts[2].create::<Sum>("a", spec).await.unwrap();
-    assert_eq!(add(&log, 5).await, 5);
-    hosts[2].move_to("a", &[4, 2, 3].map(NodeId)).await.unwrap();
-    hosts
-        .until(1, |it| is_on(it, [2, 3, 4]) && !hosts.has_files(1, 1))
-        .await;
-    hosts.kill_host(4).await;
+    add(&log, 5).await;
+    host.move_to("a", &[NodeId(2)]).await.unwrap();
+    eventually(async || {
+        let health = host.health().await;
+        health.is_settled() && health.log("a").is_some_and(|log| log.hosts == [NodeId(2)])
+    })
+    .await;
     assert_eq!(add(&log, 1).await, 6);
-    hosts.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_drained_host_is_emptied_and_a_removed_one_ends_until_it_is_added() {
-    let mut hosts = Hosts::start(4).await;
-    let policies = [
-        "raft",
-        "paxos",
-        "primary-backup/push/quorum",
-        "raft/push/quorum/linearizable/memory",
-    ];
-    for (name, policy) in ["a", "b", "c", "d"].into_iter().zip(policies) {
-        let spec = spec(policy).hosts([1, 2, 3].map(NodeId));
-        assert_eq!(add(&hosts[4].create(name, spec).await.unwrap(), 5).await, 5);
-    }
-    hosts[2].drain(NodeId(1)).await.unwrap();
-    let health = tokio::time::timeout(PATIENCE, hosts[2].until_settled()).await;
-    let health = health.unwrap().unwrap();
-    assert_eq!(
-        (health.hosts[0].state, health.hosts[0].copies),
-        (HostState::Draining, 0)
-    );
-    assert_eq!(health.catalog.hosts, [2, 3, 4].map(NodeId));
-    for name in ["a", "b", "c", "d"] {
-        assert_eq!(sum(&hosts[1], name).await, 5);
-    }
-
-    hosts[2].remove(NodeId(1)).await.unwrap();
-    for _ in 0..2 {
-        let end = tokio::time::timeout(PATIENCE, hosts[1].stopped()).await;
-        assert_eq!(end.unwrap().exit_code(), ClusterEnd::REMOVED);
-        hosts.start_host(1).await;
-    }
-    hosts.stop_host(1).await;
-    hosts[3].add(NodeId(1), &hosts.addresses[0]).await.unwrap();
-    for id in 2..=4 {
-        hosts.until(id, |it| it.hosts.len() == 4).await;
-    }
-    hosts.start_host(1).await;
-    hosts
-        .until(1, |it| it.is_settled() && it.hosts.len() == 4)
-        .await;
-    assert_eq!(sum(&hosts[1], "c").await, 5);
-    hosts.stop().await;
+    cluster.shutdown().await;
 }

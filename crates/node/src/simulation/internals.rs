@@ -1,0 +1,61 @@
+//! Parts of the simulation that only Quorate's own tests need.
+
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::time::Duration;
+
+use quorate_journal::MemDisk;
+
+use super::Simulation;
+use super::seeds::EXPECTED_PANIC;
+use crate::Cluster;
+use crate::runtime::simulated::{Process, name};
+
+/// Returns the disk of the calling process.
+pub fn disk() -> MemDisk {
+    process().disk.clone()
+}
+
+/// Returns the directory whose files lie on [`disk`].
+pub fn root() -> PathBuf {
+    process().dir.clone()
+}
+
+fn process() -> Rc<Process> {
+    Process::current().expect("the caller is a simulated program")
+}
+
+/// Lets this run go on after each panic whose message contains `text`.
+pub fn expect_panic(text: &'static str) {
+    EXPECTED_PANIC.set(Some(text));
+}
+
+/// Shuts a host down so that its next start has to read snapshots.
+///
+/// # Cancel safety
+/// Not safe to cancel: the host may go on or stop.
+pub async fn shut_down_with_snapshots(host: &Cluster) {
+    host.shut_down_with_snapshots().await;
+}
+
+#[doc(hidden)]
+impl Simulation {
+    /// Loses all packets in one direction, until [`Self::pass_packets`]. None is sent again, so a
+    /// connection that has lost a packet stays silent.
+    pub fn drop_packets(&mut self, from: u64, to: u64) {
+        self.note(from, &format!("no longer reaches {}", name(to)));
+        self.network.partition_oneway(name(from), name(to));
+    }
+
+    /// Ends the fault of [`Self::drop_packets`].
+    pub fn pass_packets(&mut self, from: u64, to: u64) {
+        self.note(from, &format!("reaches {} again", name(to)));
+        self.network.repair_oneway(name(from), name(to));
+    }
+
+    /// Sets the time that each packet takes between two machines.
+    pub fn set_latency(&mut self, one: u64, other: u64, time: Duration) {
+        self.note(one, &format!("is {time:?} away from {}", name(other)));
+        self.network.set_link_latency(name(one), name(other), time);
+    }
+}
