@@ -1,4 +1,4 @@
-//! Draws runs of a cluster: faults and orders at random, and one scene after it has healed.
+//! Draws runs of a cluster: faults and orders at random, and scenes after it has healed.
 
 use std::time::Duration;
 
@@ -37,6 +37,10 @@ pub enum ClusterFault {
     Restore(u64),
     /// An operator gives a log the policy that this seed draws. Only for `protocols::SWITCHES`.
     Switch(u64),
+    /// Many scenes that overlap take the place of the single [`ClusterFault::Scene`].
+    Overlap,
+    /// The actions of keepers begin and end after the delays that this seed draws.
+    Delays(u64),
 }
 
 /// Event in a cluster that has met its goals. It has to meet them again afterwards.
@@ -110,13 +114,24 @@ const CLASSES: &[Class] = &[
 /// Time in which seeds found their cluster, in milliseconds.
 const FOUNDING: u64 = 6_500;
 
+/// Returns `true` if the scenes of a seed overlap, and its keepers have delays.
+const fn overlaps(seed: u64) -> bool {
+    match seed {
+        // CI runs the first two ranges, in which the scoreboard of the mutants names no seed.
+        197..238 | 248..286 | 5_000..10_000 => true,
+        _ if seed < 5_000 => false,
+        // A single scene can expect more, for example that nothing moves.
+        _ => !seed.is_multiple_of(3),
+    }
+}
+
 impl ExtendedPlan {
     /// Draws the plan of a seed for a cluster.
     #[allow(dead_code, reason = "unused without the protocols")]
     pub(crate) fn draw_for_cluster(seed: u64, options: &Options) -> Self {
         let mut rng = Rng::new(seed ^ 0x63_6c75_7374_6572);
         let scene = *pick(&mut rng, &SCENES);
-        if scene == Scene::Growth && rng.one_in(6) {
+        if scene == Scene::Growth && rng.one_in(6) && !overlaps(seed) {
             return Self::of_growth(seed, 13, 16);
         }
         let members = match scene {
@@ -147,6 +162,10 @@ impl ExtendedPlan {
             10
         }) {
             this.add_storm(&mut rng);
+        }
+        if overlaps(seed) {
+            this.add(Moment::START, ClusterFault::Overlap);
+            this.add(Moment::START, ClusterFault::Delays(rng.next()));
         }
         this.plan.faults.order_by_key(|planned| planned.at);
         this.extra.order_by_key(|fault| fault.at);

@@ -7,6 +7,7 @@ use quorate_cluster::{Catalog, ChangeState, CopyId, HostState, Log, LogId, Order
 use quorate_core::{Change, Committed, NodeId, Position, RoleKind};
 use quorate_host::HistoryId;
 
+use super::races;
 use super::switches::Switches;
 use crate::checker::{Verdict, Violation};
 use crate::world::checks::Facts;
@@ -49,6 +50,9 @@ impl World<'_> {
 
     /// Notes entries that a log has committed, and the configuration among them.
     pub(in crate::world) fn note_commit(&mut self, at: At, run: &Committed) {
+        if at.log == 0 && self.managed.is_some() {
+            races::mark(self, run);
+        }
         if let Some(cluster) = &mut self.managed {
             let commits = &mut cluster.logs[at.log].commits;
             if commits.last().is_none_or(|(_, index)| *index < run.last()) {
@@ -161,7 +165,7 @@ impl World<'_> {
         }
     }
 
-    fn check_deletion(&self, at: At) -> Verdict {
+    pub(super) fn check_deletion(&self, at: At) -> Verdict {
         let (own, cluster, files) = (self.id_of(at), self.cluster(), &self[at].facts);
         let facts = &cluster.logs[at.log];
         let Some((log, history)) = cluster.truth.log_of(facts.copy).zip(self.history(at)) else {
@@ -477,7 +481,7 @@ impl World<'_> {
         ensure(holds, "a log without a quorum is not touched (G3)", what)?;
         if before.evened_at.is_some() && (change.evens || log.evened_at != before.evened_at) {
             // The end of its rest has caused this move, and not the scene.
-            self.cluster_mut().script.end();
+            self.end_scene();
             return Ok(());
         }
         let script = &mut self.cluster_mut().script;

@@ -10,7 +10,7 @@ use quorate_host::engine::CopyStatus;
 use quorate_host::engine::{Request, WriteKind};
 use quorate_host::{LogDirectory, Settings, Store};
 
-use super::driver::Awaited;
+use super::driver::{Awaited, KeeperEvent};
 use super::machines::Machine;
 use super::switches::Switches;
 use crate::checker::Verdict;
@@ -108,7 +108,8 @@ impl World<'_> {
         }
     }
 
-    pub(super) fn begin_task(&mut self, host: usize, copy: CopyId, task: Task) -> Verdict {
+    /// Checks a task against what its keeper knows now, and passes it on.
+    pub(super) fn take_task(&mut self, host: usize, copy: CopyId, task: Task) -> Verdict {
         let catalog = Arc::clone(self.driver(host).keeper.catalog());
         let at = self.at_of(host, copy).unwrap_or_else(|| {
             let entry = catalog.log_of(copy).expect("a new copy is in the catalog");
@@ -118,6 +119,12 @@ impl World<'_> {
         self.line(at, |_| format!("task: {task:?}"));
         self.hash(at, self.events);
         self.check_task(at, &task)?;
+        self.spawn(host, KeeperEvent::Task(at, Box::new(task)))
+    }
+
+    pub(super) fn begin_task(&mut self, at: At, task: Task) -> Verdict {
+        let host = at.host;
+        let copy = self.cluster().logs[at.log].copy;
         let awaited = Awaited::Task(copy);
         match task {
             Task::Open(opening) => {
@@ -126,6 +133,8 @@ impl World<'_> {
                 self.work_on(at, Work::Run);
             }
             Task::Remove | Task::SetAside => {
+                // The log may have come to need the copy since the keeper has decided.
+                self.check_deletion(at)?;
                 self[at].facts.is_intact = false;
                 self.shown(at).is_open = false;
                 self.work_on(at, Work::Remove(Box::default()));
@@ -136,7 +145,7 @@ impl World<'_> {
                 self.end_work(at, None);
             }
             Task::Found => {
-                self.driver(host).keeper.on_done(copy);
+                self.end_task(host, copy);
                 if self[at].running.is_some() {
                     return self.order_founding(at);
                 }
@@ -178,8 +187,15 @@ impl World<'_> {
 
     /// Ends a task by a request that has no answer.
     pub(super) fn tell(&mut self, at: At, copy: CopyId, request: Request) -> Verdict {
-        self.driver(at.host).keeper.on_done(copy);
+        self.end_task(at.host, copy);
         self.give(at, Input::Request(request))
+    }
+
+    fn end_task(&mut self, host: usize, copy: CopyId) {
+        let done = KeeperEvent::Answer(Awaited::Task(copy), Ok(None));
+        if self.delay(host, done).is_some() {
+            self.driver(host).keeper.on_done(copy);
+        }
     }
 
     /// Commits an entry without effect.

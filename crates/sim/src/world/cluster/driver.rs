@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::{Action, Catalog, CopyId, HostRecord, Keeper, Local, LogId, Order, Settings};
+use quorate_cluster::{
+    Action, Catalog, CopyId, HostRecord, Keeper, Local, LogId, Order, Settings, Task,
+};
 use quorate_core::parts::CollectTree;
 use quorate_core::{NodeId, Position, ReadLevel, RequestError, Ticket, encode_command};
 use quorate_host::engine::{Request, WriteKind};
@@ -44,9 +46,12 @@ pub(in crate::world) struct Driver {
     open: BTreeMap<Ticket, Awaited>,
 }
 
+/// End of a request, with the catalog if it has read that.
+type Answer = Result<Option<Arc<Catalog>>, RequestError>;
+
 /// Action that waits for the answer of a log.
 #[derive(Clone, Copy)]
-pub(super) enum Awaited {
+pub(in crate::world) enum Awaited {
     Read,
     Proposal,
     Task(CopyId),
@@ -61,6 +66,12 @@ pub(in crate::world) enum KeeperEvent {
     Message(NodeId, Bytes),
     Saved(u64, Arc<Catalog>),
     GiveUp(Ticket),
+    /// A read, a proposal or a task of the keeper reaches its log.
+    Read,
+    Propose(Vec<Order>),
+    Task(At, Box<Task>),
+    /// The result of such an action reaches the keeper.
+    Answer(Awaited, Answer),
     /// A fault aims at this log, which is changing its protocol.
     Strike(CopyId),
 }
@@ -181,6 +192,13 @@ impl World<'_> {
                 }
                 self.driver(host).keeper.on_saved(is_stored);
             }
+            KeeperEvent::Read => {
+                let read = |ticket| Request::Read(ticket, ReadLevel::Linearizable.into());
+                return self.ask(At::only(host), Awaited::Read, read);
+            }
+            KeeperEvent::Propose(orders) => return self.propose(host, Awaited::Proposal, orders),
+            KeeperEvent::Task(at, task) => return self.begin_task(at, *task),
+            KeeperEvent::Answer(awaited, answer) => self.deliver_answer(host, awaited, answer),
             KeeperEvent::Strike(copy) => return Switches::strike(self, host, copy),
             KeeperEvent::GiveUp(ticket) => {
                 self.on_keeper_answer(host, ticket, Err(RequestError::Unknown));
@@ -252,10 +270,7 @@ impl World<'_> {
                 let saved = Event::Keeper(host, run, KeeperEvent::Saved(cluster, catalog));
                 self.after(wait + self.hosts[host].slow, saved);
             }
-            Action::Read => {
-                let read = |ticket| Request::Read(ticket, ReadLevel::Linearizable.into());
-                return self.ask(at, Awaited::Read, read);
-            }
+            Action::Read => return self.spawn(host, KeeperEvent::Read),
             Action::Propose(orders) => {
                 orders
                     .iter()
@@ -263,9 +278,10 @@ impl World<'_> {
                 for order in &orders {
                     reuse::check_order(self, order)?;
                 }
-                return self.propose(host, Awaited::Proposal, orders);
+                self.note_planned_moves(&orders);
+                return self.spawn(host, KeeperEvent::Propose(orders));
             }
-            Action::Copy(copy, task) => return self.begin_task(host, copy, task),
+            Action::Copy(copy, task) => return self.take_task(host, copy, task),
             Action::End => {
                 let was_removed = self.cluster().places[member].was_removed;
                 self.ensure(
@@ -284,6 +300,12 @@ impl World<'_> {
         Ok(())
     }
 
+    /// Begins an action of a keeper, after a delay if this run has delays.
+    pub(super) fn spawn(&mut self, host: usize, action: KeeperEvent) -> Verdict {
+        let due = self.delay(host, action);
+        due.map_or(Ok(()), |action| self.on_keeper(host, action))
+    }
+
     pub(super) fn propose(
         &mut self,
         host: usize,
@@ -294,7 +316,6 @@ impl World<'_> {
         if matches!(awaited, Awaited::Nothing) {
             self.cluster_mut().restores.note_orders(&orders);
         }
-        self.note_planned_moves(&orders);
         // The checkers need commands that differ. This order is refused.
         orders.push(Order::Drop(LogId::new(u32::MAX - self.cluster().requests)));
         let command = encode_command(&orders);
@@ -321,22 +342,33 @@ impl World<'_> {
         self.give(at, Input::Request(request(ticket)))
     }
 
-    /// Takes the end of a request, with the catalog if it has read that.
+    /// Takes the end of a request.
     pub(in crate::world) fn on_keeper_answer(
         &mut self,
         host: usize,
         ticket: Ticket,
-        answer: Result<Option<Arc<Catalog>>, RequestError>,
+        answer: Answer,
     ) {
+        let Some(awaited) = self.driver(host).open.remove(&ticket) else {
+            return;
+        };
+        let is_for_keeper = !matches!(awaited, Awaited::Probe(_) | Awaited::Nothing);
+        let event = KeeperEvent::Answer(awaited, answer.clone());
+        if !is_for_keeper || self.delay(host, event).is_some() {
+            self.deliver_answer(host, awaited, answer);
+        }
+    }
+
+    fn deliver_answer(&mut self, host: usize, awaited: Awaited, answer: Answer) {
         let driver = self.driver(host);
-        match driver.open.remove(&ticket) {
-            Some(Awaited::Read) => driver.keeper.on_read(answer.ok().flatten().as_ref()),
-            Some(Awaited::Probe(log)) => {
+        match awaited {
+            Awaited::Read => driver.keeper.on_read(answer.ok().flatten().as_ref()),
+            Awaited::Probe(log) => {
                 return self.cluster_mut().probe.on_answer(log, answer.err());
             }
-            Some(Awaited::Proposal) => driver.keeper.on_proposed(),
-            Some(Awaited::Task(copy)) => driver.keeper.on_done(copy),
-            Some(Awaited::Nothing) | None => return,
+            Awaited::Proposal => driver.keeper.on_proposed(),
+            Awaited::Task(copy) => driver.keeper.on_done(copy),
+            Awaited::Nothing => return,
         }
         self.wake_keeper(host, Duration::ZERO);
     }

@@ -210,7 +210,7 @@ impl World<'_> {
 
     /// Returns `true` if the catalog has lost its quorum, or so many hosts are dead that the brake
     /// may hold.
-    fn is_stuck(&self) -> bool {
+    pub(super) fn is_stuck(&self) -> bool {
         let (voters, hosts) = (self.voters(), self.cluster().truth.members());
         let dead = hosts.filter(|it| self.cluster().places[index(it.0)].is_dead);
         let holders = dead.filter(|(host, _)| {

@@ -4,6 +4,7 @@
 //! | file | content |
 //! |---|---|
 //! | `driver.rs`, `copies.rs` | what `quorate-node` does for a keeper, and for its copies |
+//! | `delays.rs` | the time that a keeper's actions and their results take |
 //! | `operator.rs` | orders, and faults that only a cluster has |
 //! | `readers.rs` | read copies, and changes of the mode |
 //! | `switches.rs` | changes of the protocol, with their faults and invariants |
@@ -11,17 +12,23 @@
 //! | `restores.rs` | restores, with their faults and invariants |
 //! | `scenes.rs` | events in a cluster that has healed, each with what has to follow |
 //! | `script.rs` | takes the cues of a scene in order |
+//! | `overlap.rs`, `operations.rs` | scenes that begin while others are under way |
+//! | `races.rs` | coverage of the rules on two operations at once |
 //! | `machines.rs`, `stalls.rs`, `stops.rs` | slow and hanging state machines, crash loops, planned stops |
 //! | `probe.rs` | the comparison of the view with real writes |
 //! | `checks.rs`, `goals.rs` | the invariants, and the goals as the simulator sees them |
 
 mod checks;
 mod copies;
+mod delays;
 mod driver;
 mod goals;
 mod machines;
+mod operations;
 mod operator;
+mod overlap;
 mod probe;
+mod races;
 mod readers;
 mod restores;
 mod reuse;
@@ -41,7 +48,9 @@ use quorate_cluster::{Catalog, CopyId, Outcome};
 use quorate_core::{Configuration, Durability, NodeId, Policy, Position, Rng, WriteAck};
 
 pub(super) use self::copies::Copy;
+use self::delays::Delays;
 pub(super) use self::driver::{Driver, KeeperEvent, is_keepers};
+use self::overlap::Overlap;
 use self::probe::Probe;
 use self::restores::Restores;
 use self::script::Script;
@@ -85,6 +94,9 @@ pub(crate) struct Managed<'a> {
     /// Time that a host needs to store a chunk of a snapshot.
     pub(super) slow: Duration,
     script: Script,
+    overlap: Overlap,
+    /// `None` if the actions of keepers begin at once.
+    delays: Option<Delays>,
     probe: Probe,
 }
 
@@ -177,6 +189,8 @@ impl<'a> Managed<'a> {
             versions,
             slow: Duration::ZERO,
             script: Script::default(),
+            overlap: Overlap::default(),
+            delays: None,
             probe: Probe::default(),
         };
         let seeds = (0..this.seeds).map(id).collect();

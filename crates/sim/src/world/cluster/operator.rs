@@ -7,6 +7,7 @@ use quorate_core::{
     Durability, NodeId, Policy, Protocol, ReadLevel, ReplicationMode, Rng, WriteAck,
 };
 
+use super::delays::Delays;
 use super::driver::{Awaited, KIND};
 use super::machines::MachineFault;
 use super::restores::Restores;
@@ -55,6 +56,8 @@ impl World<'_> {
             ClusterFault::HangingApply(member) => self.slow_machines(member, MachineFault::Hangs),
             ClusterFault::CopyDisk(member) => self.copy_disk(member),
             ClusterFault::Scene(scene) => self.cluster_mut().script.scene = Some(scene),
+            ClusterFault::Overlap => self.cluster_mut().overlap.is_on = true,
+            ClusterFault::Delays(seed) => self.cluster_mut().delays = Some(Delays::new(seed)),
             ClusterFault::Die(_) | ClusterFault::Lose(_) | ClusterFault::NewAddress(_) => {}
         }
         self.give_orders()

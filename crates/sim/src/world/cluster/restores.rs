@@ -93,12 +93,18 @@ impl Restores {
             && let Some(host) = world.any_confirmed()
         {
             Self::of(world).planned.pop();
-            return Self::begin(world, host, &mut Rng::new(seed));
+            return Self::begin(world, host, &mut Rng::new(seed), None);
         }
         Ok(())
     }
 
-    fn begin(world: &mut World<'_>, host: usize, rng: &mut Rng) -> Verdict {
+    /// Begins a restore that replaces `target`. Without a target, it draws a log or a new name.
+    pub(super) fn begin(
+        world: &mut World<'_>,
+        host: usize,
+        rng: &mut Rng,
+        target: Option<(LogId, &Log)>,
+    ) -> Verdict {
         let member = world.hosts[host].member;
         let catalog = Arc::clone(world.driver(host).keeper.catalog());
         let Order::Create {
@@ -111,7 +117,7 @@ impl Restores {
             unreachable!("it draws a new log");
         };
         let logs: Vec<_> = catalog.all_logs().collect();
-        let order = match one_of(rng, &logs).filter(|_| !rng.one_in(3)) {
+        let order = match target.or_else(|| one_of(rng, &logs).filter(|_| !rng.one_in(3))) {
             Some((former, log)) => {
                 name = Log::name_of_replacement(&log.name);
                 Order::CreateReplacement {

@@ -53,7 +53,9 @@ impl World<'_> {
                 let rest = [Cue::Serve]
                     .into_iter()
                     .chain(lost.iter().copied().map(Cue::Start));
-                self.trace.mark("logs served without the catalog");
+                if !self.cluster().overlap.is_on {
+                    self.trace.mark("logs served without the catalog");
+                }
                 stops.chain(starts).chain(rest).collect()
             }
             Scene::LostSeeds => self.lost_seeds(&mut rng, &usable),
@@ -208,7 +210,9 @@ impl World<'_> {
         let order = Cue::Order(Order::Move(id, hosts.clone()));
         match scene {
             Scene::SlowMove => {
-                let snapshot = Cue::Snapshot(self.index_of(id, log).expect("it is founded"));
+                let Some(snapshot) = self.index_of(id, log).map(Cue::Snapshot) else {
+                    return Vec::new();
+                };
                 vec![
                     snapshot.clone(),
                     wait(1),

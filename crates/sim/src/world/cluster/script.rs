@@ -1,4 +1,6 @@
 //! The end of a run: the cluster heals, meets one [`Scene`], heals again, and serves.
+//!
+//! If scenes overlap, [acts](Act) take the place of that scene.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,6 +13,7 @@ use super::driver::Awaited;
 use super::goals::NO_QUORUM;
 use super::machines::MachineFault;
 use super::operator::some_of;
+use super::overlap::{Act, try_order};
 use super::probe::{Probe, view_says};
 use super::stalls::Stall;
 use super::stops::PlannedStop;
@@ -92,21 +95,44 @@ pub(super) enum Cue {
     Touch(usize),
     Stall(Stall),
     PlannedStop(PlannedStop),
+    Act(Act),
+}
+
+/// Cues that follow each other. Each of the scenes that overlap has a track of its own.
+#[derive(Default)]
+pub(super) struct Track {
+    cues: VecDeque<Cue>,
+    /// Time at which the first cue began.
+    began: Moment,
+    /// Number of its cut among the faults.
+    cut: usize,
+}
+
+impl Track {
+    pub(super) fn new(cues: Vec<Cue>, began: Moment, cut: usize) -> Self {
+        Self {
+            cues: cues.into(),
+            began,
+            cut,
+        }
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.cues.is_empty()
+    }
 }
 
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(super) struct Script {
     pub(super) scene: Option<Scene>,
-    cues: VecDeque<Cue>,
-    /// Time at which the first cue began.
-    began: Moment,
+    pub(super) track: Track,
     /// Serial number and epoch of the catalog while all goals are met, and since when they are.
     met: Option<((u64, Epoch), Moment)>,
     /// `true` if no goal needed an operator at the last look.
     was_able: bool,
     /// Time of the last fault, once they are over and no link is cut.
-    calm_since: Option<Moment>,
+    pub(super) calm_since: Option<Moment>,
     pub(super) is_frozen: bool,
     pub(super) is_patient: bool,
     /// `true` while one link is cut, and all hosts hear of each other all the same.
@@ -122,7 +148,12 @@ impl Script {
 
     /// Returns `true` once the scene has begun.
     pub(super) fn is_in_scene(&self) -> bool {
-        self.began > Moment::START && !self.cues.iter().any(|cue| matches!(cue, Cue::Scene))
+        let Track { cues, began, .. } = &self.track;
+        *began > Moment::START && !cues.iter().any(|cue| matches!(cue, Cue::Scene))
+    }
+
+    fn is_between_acts(&self) -> bool {
+        self.track.cues.iter().any(|cue| matches!(cue, Cue::Act(_)))
     }
 
     /// Notes that a cue has disturbed the cluster.
@@ -136,17 +167,24 @@ impl Script {
             _ => self.calm_since = self.calm_since.map(|it| it.max(now)),
         }
     }
-
-    /// Skips to the last cue.
-    pub(super) fn end(&mut self) {
-        self.cues.drain(..self.cues.len().saturating_sub(1));
-        (self.is_frozen, self.is_patient) = (false, false);
-    }
 }
 
 impl World<'_> {
     fn script(&mut self) -> &mut Script {
         &mut self.cluster_mut().script
+    }
+
+    /// Skips to the last cue, because the scene cannot get what it expects. Scenes that overlap
+    /// expect nothing, and go on.
+    pub(super) fn end_scene(&mut self) {
+        if self.cluster().overlap.is_on {
+            return;
+        }
+        let script = self.script();
+        let cues = &mut script.track.cues;
+        cues.drain(..cues.len().saturating_sub(1));
+        script.is_frozen = false;
+        script.is_patient = false;
     }
 
     /// Notes a fault within a cue.
@@ -178,27 +216,28 @@ impl World<'_> {
 
     pub(in crate::world) fn begin_script(&mut self) {
         let (now, script) = (self.now, self.script());
-        script.cues = [Cue::Settle, Cue::Scene, Cue::Serve].into();
-        (script.began, script.calm_since) = (now, Some(now.after(Duration::from_secs(8))));
+        script.track = Track::new(vec![Cue::Settle, Cue::Scene, Cue::Serve], now, CUT);
+        script.calm_since = Some(now.after(Duration::from_secs(8)));
     }
 
     /// Takes the cues that are due. Returns `true` after the last one.
     pub(in crate::world) fn follow_script(&mut self) -> Result<bool, Violation> {
-        while let Some(cue) = self.script().cues.pop_front() {
+        while let Some(cue) = self.script().track.cues.pop_front() {
             if let Err(why) = self.take_cue(&cue)? {
                 let limit = HEALING + self.cluster().replace_after;
-                if self.script().began.after(limit) < self.now {
+                if self.script().track.began.after(limit) < self.now {
                     let invariant = match cue {
                         Cue::Serve => "a log with a quorum serves (G10)",
                         _ => "all goals are met that need no operator (G9)",
                     };
                     return Err(Violation::new(invariant, why + &self.all_healths()));
                 }
-                self.script().cues.push_front(cue);
+                self.script().track.cues.push_front(cue);
                 return Ok(false);
             }
             self.trace.line(self.now, None, || format!("done: {cue:?}"));
-            (self.script().began, self.script().met) = (self.now, None);
+            self.script().track.began = self.now;
+            self.script().met = None;
         }
         Ok(true)
     }
@@ -221,12 +260,8 @@ impl World<'_> {
         let now = self.now;
         match cue {
             Cue::Settle => return self.settle_cluster(),
-            Cue::Scene => {
-                self.script().moves = 0;
-                let cues = self.script().scene.map(|scene| self.draw_scene(scene));
-                self.add_cues(cues.unwrap_or_default());
-            }
-            Cue::Wait(time) if self.script().began.after(*time) > now => {
+            Cue::Scene => self.begin_scene(),
+            Cue::Wait(time) if self.script().track.began.after(*time) > now => {
                 return Ok(Err(String::new()));
             }
             Cue::Wait(_) => return Ok(Ok(())),
@@ -242,18 +277,18 @@ impl World<'_> {
             Cue::LeaveSeeds => self.leave_seeds(),
             Cue::PutBackSeeds => self.put_back_seeds(),
             Cue::Rescue(host) => return Ok(self.rescue(*host)),
-            Cue::Cut(Some(cut)) => self.network.begin(now, CUT, cut),
-            Cue::Cut(None) => self.network.end(CUT),
+            Cue::Cut(cut) => self.set_cut(cut.as_ref()),
             Cue::Drop(log) => {
                 self.script().is_watching_drop = true;
                 self.add_cues(vec![Cue::Order(Order::Drop(*log))]);
             }
+            Cue::Order(order) if self.cluster().overlap.is_on => try_order(self, order.clone())?,
             Cue::Order(order) => match self.leader_of(0) {
                 Some(at) => self.propose(at.host, Awaited::Nothing, vec![order.clone()])?,
                 None => return Ok(Err("no host takes orders".to_owned())),
             },
             Cue::Freeze => self.script().is_frozen = true,
-            Cue::Slow => (self.cluster_mut().slow, self.script().is_patient) = (STILL.0, true),
+            Cue::Slow => self.slow_snapshots(),
             Cue::Snapshot(log) => {
                 for at in self.places_of(*log) {
                     self.order_snapshot(at)?;
@@ -278,14 +313,40 @@ impl World<'_> {
                 }
             }
             Cue::PlannedStop(stop) => return stop.take(self),
+            Cue::Act(act) => return act.take(self),
         }
         self.script().note_calm(cue, now);
         Ok(Ok(()))
     }
 
+    fn begin_scene(&mut self) {
+        self.script().moves = 0;
+        let cues = match self.cluster().script.scene {
+            _ if self.cluster().overlap.is_on => Act::all(),
+            Some(scene) => self.draw_scene(scene),
+            None => Vec::new(),
+        };
+        self.add_cues(cues);
+    }
+
+    fn set_cut(&mut self, cut: Option<&Fault>) {
+        let number = self.script().track.cut;
+        match cut {
+            Some(cut) => self.network.begin(self.now, number, cut),
+            None => self.network.end(number),
+        }
+    }
+
+    fn slow_snapshots(&mut self) {
+        let cluster = self.cluster_mut();
+        cluster.slow = STILL.0;
+        // Another scene may have a good reason to undo the move.
+        cluster.script.is_patient = !cluster.overlap.is_on;
+    }
+
     pub(super) fn add_cues(&mut self, cues: Vec<Cue>) {
         for cue in cues.into_iter().rev() {
-            self.script().cues.push_front(cue);
+            self.script().track.cues.push_front(cue);
         }
     }
 
@@ -337,13 +398,17 @@ impl World<'_> {
                 return Ok(Err(why));
             }
             self.trace.mark("a cluster needed an operator");
-            self.script().end();
+            self.end_scene();
             return Ok(Ok(()));
         } else if was_still && met.is_none() && self.plan.heals.after(UNNOTICED + STILL.0) <= now {
             let what = format!("{goals:?} at {state:?}");
             return Err(Violation::new("then nothing moves (G8)", what));
         } else if met.is_some_and(|(_, since)| since.after(STILL.0 + STILL.1) <= now) {
             self.trace.mark("a cluster met all its goals");
+            if self.script().is_between_acts() {
+                self.trace
+                    .mark("a cluster met all its goals between overlapping scenes");
+            }
             return self.check_healths(true).map(Ok);
         }
         self.script().met = met.or(Some((state, now))).filter(|_| goals.is_ok());
@@ -391,7 +456,7 @@ impl World<'_> {
     fn exhaust(&mut self, host: NodeId) -> Taken {
         if self.exhausted(host).next().is_some() {
             self.trace.mark("a copy took no entries for lack of room");
-        } else if self.script().began.after(HEALING / 4) > self.now {
+        } else if self.script().track.began.after(HEALING / 4) > self.now {
             // Leaders refuse the commands of clients by now, but still take this entry.
             for log in 1..self.logs.len() {
                 if let Some(leader) = self.leader_of(log).filter(|at| self.is_served(*at)) {
@@ -564,7 +629,7 @@ impl World<'_> {
         let truth = Arc::clone(&self.cluster().truth);
         let alone = truth.all_logs().filter(|it| it.1.hosts == [host]);
         let heirs: Option<Vec<_>> = alone.map(|it| self.heir_of(it)).collect();
-        if heirs.is_none() && self.script().began.after(STILL.0) > self.now {
+        if heirs.is_none() && self.script().track.began.after(STILL.0) > self.now {
             return Err(String::new());
         } else if let Some([heir, ..]) = heirs.as_deref() {
             self.trace.mark("an heir stopped before its move was done");

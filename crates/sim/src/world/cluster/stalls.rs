@@ -37,7 +37,9 @@ impl Stall {
         let Some(&(id, entry)) = logs.get(rng.below(logs.len().max(1) as u64) as usize) else {
             return Vec::new();
         };
-        let log = world.index_of(id, entry).expect("it is founded");
+        let Some(log) = world.index_of(id, entry) else {
+            return Vec::new();
+        };
         let host = entry.hosts[rng.below(entry.hosts.len() as u64) as usize];
         let hang = |host: &NodeId| Cue::Stall(Self::Begin(*host, log, MachineFault::Hangs));
         let never = MachineFault::Slow(Duration::from_secs(3_600));

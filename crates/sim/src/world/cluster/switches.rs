@@ -35,7 +35,7 @@ pub(super) struct Switches {
     has_lost_a_disk: bool,
 }
 
-fn draw_policy(rng: &mut Rng) -> Policy {
+pub(super) fn draw_policy(rng: &mut Rng) -> Policy {
     let mut policy = Policy {
         protocol: Protocol::ALL[rng.below(3) as usize],
         strategy: ReplicationMode::ALL[rng.below(4) as usize],
