@@ -90,7 +90,7 @@ const HOSTS: u64 = 350;
 /// New seeds of hosts.
 const FRESH_HOSTS: u64 = 120;
 /// Clusters, on seeds that reach every rare state.
-const CLUSTERS: u64 = 300;
+const CLUSTERS: u64 = 360;
 /// New seeds of clusters.
 const FRESH_CLUSTERS: u64 = 50;
 /// Clusters whose logs change their protocols, on seeds that reach every rare state.

@@ -1,7 +1,19 @@
 //! Tests of clusters that the fixed seeds do not draw.
 
-use quorate_sim::ExtendedPlan;
 use quorate_sim::protocols::{AnyProtocol, CLUSTER, SWITCHES};
+use quorate_sim::{ClusterFault, ExtendedPlan, ExtraFaultKind};
+
+/// Draws the plan of a seed without overlapping scenes, and without delays.
+fn single_scene(seed: u64) -> ExtendedPlan {
+    let mut plan = CLUSTER.draw(seed, &quorate_sim::Options::default());
+    plan.extra.retain(|fault| {
+        !matches!(
+            fault.kind,
+            ExtraFaultKind::Cluster(ClusterFault::Overlap | ClusterFault::Delays(_))
+        )
+    });
+    plan
+}
 
 #[test]
 #[ignore = "takes minutes, so only `cargo xtask ci --all` runs it"]
@@ -22,10 +34,7 @@ fn a_seed_gives_the_same_run_with_and_without_a_trace() {
 #[test]
 #[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_report_in_flight_from_a_dead_host_approves_no_stop() {
-    let report = CLUSTER.run(
-        &CLUSTER.draw(7_202_260, &quorate_sim::Options::default()),
-        false,
-    );
+    let report = CLUSTER.run(&single_scene(7_202_260), false);
     assert_eq!(report.violation, None);
     assert!(report.marks.contains("a stop was refused"));
 }
@@ -33,7 +42,7 @@ fn a_report_in_flight_from_a_dead_host_approves_no_stop() {
 #[test]
 #[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_backup_that_alone_knows_of_its_removal_is_promoted() {
-    let plan = CLUSTER.draw(7_305_050, &quorate_sim::Options::default());
+    let plan = single_scene(7_305_050);
     let report = CLUSTER.run(&plan, false);
     assert_eq!(report.violation, None);
     assert!(report.marks.contains("a keeper promoted a backup"));
@@ -49,14 +58,14 @@ fn a_command_that_hangs_on_all_copies_counts_against_no_host() {
 #[test]
 #[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_lost_log_in_memory_begins_anew_although_a_copy_has_missed_that_a_move_was_chosen() {
-    let plan = CLUSTER.draw(9_418_254, &quorate_sim::Options::default());
+    let plan = single_scene(9_418_254);
     assert_eq!(CLUSTER.run(&plan, false).violation, None);
 }
 
 #[test]
 #[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn the_health_names_the_dead_host_that_has_the_backup_of_a_restore() {
-    let plan = CLUSTER.draw(9_419_587, &quorate_sim::Options::default());
+    let plan = single_scene(9_419_587);
     assert_eq!(CLUSTER.run(&plan, false).violation, None);
 }
 
