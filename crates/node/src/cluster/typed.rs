@@ -8,6 +8,7 @@ use quorate_cluster::{
     Availability, Catalog, CopyId, LocalLog, LogId, LogState, Opening, Order, ServiceTracker,
     Standing, Timing,
 };
+use quorate_core::NodeId;
 use quorate_core::parts::CollectTree;
 use quorate_journal::JournalError;
 use tokio::sync::{Semaphore, watch};
@@ -77,6 +78,20 @@ fn local_logs(driver: &Driver<Typed>) -> Vec<LocalLog> {
         .map(|(id, _)| local(id, true))
         .chain([local(CopyId::CATALOG, keeper.is_confirmed())])
         .collect()
+}
+
+/// Returns the hosts with their addresses for clients.
+fn places_of_hosts(driver: &Driver<Typed>) -> BTreeMap<NodeId, (String, Place)> {
+    let keeper = driver.keeper();
+    let hosts = keeper.catalog().members().filter_map(|(id, host)| {
+        let place = Place {
+            id,
+            zone: host.record.zone.clone(),
+            address_for_calls: keeper.address_for_calls(id).map(str::to_owned),
+        };
+        Some((id, (keeper.client_address(id)?.to_owned(), place)))
+    });
+    hosts.collect_tree()
 }
 
 impl Program for Typed {
@@ -227,14 +242,6 @@ impl Program for Typed {
                 _ => {}
             }
         }
-        let hosts = keeper.catalog().members().filter_map(|(id, host)| {
-            let place = Place {
-                id,
-                zone: host.record.zone.clone(),
-                address_for_calls: keeper.address_for_calls(id).map(str::to_owned),
-            };
-            Some((id, (keeper.client_address(id)?.to_owned(), place)))
-        });
         let views = &driver.program.view;
         let names = views.borrow().names_in(keeper.catalog());
         views.send_replace(View {
@@ -245,7 +252,7 @@ impl Program for Typed {
             log,
             is_leaderless: service.leaderless.contains(&LogId::CATALOG),
             is_outdated: keeper.has_older_catalog(),
-            hosts: hosts.collect_tree(),
+            hosts: places_of_hosts(driver),
             serving,
         });
     }

@@ -20,8 +20,8 @@ pub(super) fn mark(world: &mut World<'_>, run: &Committed) {
     for order in orders.flatten() {
         let if_taken = race_of_taken(&catalog, &order);
         let if_refused = race_of_refused(&catalog, &order);
-        let is_taken = catalog.apply(Timestamp::ZERO, order).is_ok();
-        if let Some(race) = if is_taken { if_taken } else { if_refused } {
+        let is_accepted = catalog.apply(Timestamp::ZERO, order).is_ok();
+        if let Some(race) = if is_accepted { if_taken } else { if_refused } {
             world.trace.mark(race);
         }
     }

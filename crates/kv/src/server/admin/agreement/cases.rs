@@ -129,7 +129,7 @@ pub(super) const WITH_CATALOG: &[Case] = &[
         scene.host(3).local.copies.insert(TENANT, copy);
     }),
     ("slow_machine", |scene| {
-        scene.copy(3).slow_kind = Some(MACHINE.into())
+        scene.copy(3).slow_kind = Some(MACHINE.into());
     }),
     ("held", |scene| scene.log().history = Some(2)),
     ("gets_no_data", |scene| {
