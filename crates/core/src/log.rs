@@ -201,6 +201,12 @@ pub trait ReplicatedLog: Sized {
         (self.status().configured > Position::ZERO).then(|| self.configuration().clone())
     }
 
+    /// Returns the weight of the entries that this member would write again if it became the leader.
+    #[doc(hidden)]
+    fn rewritten_bytes(&self) -> u64 {
+        0
+    }
+
     /// Returns the progress of the other members. Empty if this member does not lead.
     fn peers(&self) -> Vec<PeerStatus> {
         Vec::new()

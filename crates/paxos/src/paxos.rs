@@ -448,6 +448,10 @@ impl ReplicatedLog for Paxos {
         self.members.configuration()
     }
 
+    fn rewritten_bytes(&self) -> u64 {
+        self.acceptor.slots.open()
+    }
+
     fn last_configuration(&self) -> Option<Configuration> {
         let in_force = || self.members.at(self.members.configured()).cloned();
         let open = self.acceptor.slots.open_configuration();

@@ -9,7 +9,7 @@
 macro_rules! forward_log {
     ($log:tt) => {
         $crate::forward_log!($log: deadline, status, configuration, peers, lease, chosen, held, is_sound, links, on_round_trip,
-            too_far, describe, on_sender, participate, disproves, disproved_by, write_ack, last_configuration,
+            too_far, describe, on_sender, participate, disproves, disproved_by, write_ack, last_configuration, rewritten_bytes,
             expect_snapshot, keep_offer, on_in_transit, stored_with, largest_quorum);
     };
     ($log:tt: $($method:ident),+ $(,)?) => {
@@ -28,6 +28,11 @@ macro_rules! forward_log {
     (@configuration $log:tt) => {
         fn configuration(&self) -> &$crate::Configuration {
             $crate::ReplicatedLog::configuration(&self.$log)
+        }
+    };
+    (@rewritten_bytes $log:tt) => {
+        fn rewritten_bytes(&self) -> u64 {
+            $crate::ReplicatedLog::rewritten_bytes(&self.$log)
         }
     };
     (@last_configuration $log:tt) => {

@@ -13,7 +13,9 @@
 //! | 1 | so does the catalog. The rest is for votes |
 
 use super::{Replica, ReplicaMessage};
-use crate::{Batch, BatchKind, ReplicatedLog, SessionCall, StateMachine, VisitBatches};
+use crate::{
+    Batch, BatchKind, Instant, ReplicatedLog, RoleKind, SessionCall, StateMachine, VisitBatches,
+};
 
 const PARTS: u64 = 32;
 const LEFT_BY_NEW_COMMANDS: u64 = 11;
@@ -67,6 +69,8 @@ pub(super) struct Reserve {
     taken: u64,
     /// Weight of the commands that did not fit, until they do.
     wanted: Option<u64>,
+    /// Weight of the entries that voters have sent to this candidate.
+    found: u64,
 }
 
 impl Reserve {
@@ -125,15 +129,33 @@ pub(super) fn has_commands(batch: &Batch) -> bool {
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Begins an iteration in which commands leave a part of `segment` free. Returns the value for
     /// [`Event::Room`](crate::Event::Room).
-    pub fn leave_reserve(&mut self, segment: LastSegment) -> bool {
+    pub fn leave_reserve(&mut self, now: Instant, segment: LastSegment) -> bool {
         let never_fits =
             |weight: &u64| segment.is_final && *weight > segment.room_for_commands(*weight);
+        // Such a leader refuses the commands, and goes on serving reads. No other could do more.
+        let refuses = || self.leads() && self.disk_space(now).is_quorum_full;
+        let is_candidate = self.leading.status.role == RoleKind::Candidate;
         self.reserve = Reserve {
             segment: Some(segment),
             taken: 0,
-            wanted: self.reserve.wanted.filter(never_fits),
+            wanted: self
+                .reserve
+                .wanted
+                .filter(|weight| never_fits(weight) && !refuses()),
+            found: if is_candidate { self.reserve.found } else { 0 },
         };
-        self.reserve.wanted.is_none() && segment.room(LEFT_BY_ENTRIES) > 0
+        self.reserve.wanted.is_none()
+            && segment.room(LEFT_BY_ENTRIES) > 0
+            && (self.leading.status.leader.is_some() || self.has_room_to_lead())
+    }
+
+    /// A new leader of Multi-Paxos writes all entries again that it does not know to be chosen.
+    fn has_room_to_lead(&self) -> bool {
+        let Some(segment) = self.reserve.segment.filter(|segment| segment.is_final) else {
+            return true;
+        };
+        let weight = self.log.rewritten_bytes() + self.reserve.found;
+        weight <= SMALL_BYTES || segment.queued + weight <= segment.room_for_commands(weight)
     }
 
     /// Takes the room for the entries of a message. Returns `false` if that has to wait.
@@ -147,6 +169,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let mut waits = false;
         if !self.reserve.fits(weight) {
             message.batches(&mut |batch| waits |= has_commands(batch));
+        }
+        if !waits && self.leading.status.role == RoleKind::Candidate {
+            self.reserve.found += weight;
+            waits = !self.has_room_to_lead();
         }
         if waits {
             self.reserve.on_waiting(weight);

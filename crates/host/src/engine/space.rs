@@ -122,7 +122,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             }
         }
         let available = match segment {
-            Some(segment) => self.replica.leave_reserve(segment),
+            Some(segment) => self.replica.leave_reserve(clock.now, segment),
             None => !self.space.no_room || driver.io().has_reserve(),
         };
         if self.space.follow_available(available) {

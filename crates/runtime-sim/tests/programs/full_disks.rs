@@ -114,9 +114,12 @@ fn full_disks_leave_room_for_elections_a_new_host_and_drops() {
             assert!(fill(world));
             assert_eq!(count(world, 2), 1);
 
-            (1..=3).for_each(|host| world.lose_power(host));
-            world.heal();
-            assert_eq!(count(world, 3), 1);
+            // With each election, Multi-Paxos would write the last commands once more.
+            for host in 1..=3 {
+                (1..=3).for_each(|host| world.lose_power(host));
+                world.heal();
+                assert_eq!(count(world, host), 1);
+            }
 
             world.start(1, program);
             assert_eq!(count(world, 4), 1);

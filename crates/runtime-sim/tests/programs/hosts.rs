@@ -357,3 +357,36 @@ fn short_timeouts_get_past_a_host_that_is_not_heard() {
         world.wait_until("the client is served", || *step.borrow() == "served");
     });
 }
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_command_in_doubt_is_not_sent_again_after_its_session_has_expired() {
+    simulate(0..8, |world| {
+        start(world, 3, "raft");
+        let client = world.client(async move |mut config| {
+            config.timeouts.ttl = SECOND * 2;
+            let log = ClusterClient::connect_with(config)
+                .await?
+                .log::<Queue>("a")
+                .await?;
+            let before = log.query(&()).await?.reply;
+            for sent in 1..usize::MAX {
+                let began = tokio::time::Instant::now();
+                let _ = log.execute(&Command::Put).await;
+                if began.elapsed() > SECOND {
+                    assert!(log.query(&()).await?.reply <= before + sent);
+                    break;
+                }
+            }
+            Ok(())
+        });
+        world.wait(SECOND);
+        world.isolate(client);
+        world.wait(SECOND * 6);
+        world.heal();
+        world.wait(SECOND * 5);
+    });
+}
