@@ -118,6 +118,7 @@ impl Switches {
         let request = match task {
             Task::Seal(generation) => Request::Seal(generation),
             Task::Succeed(mut next) => {
+                Self::note_generation_of_dropped_log(world, at, &next)?;
                 // The engines wait for a quorum, or the checkers could not follow them.
                 Arc::make_mut(&mut next).policy.write_ack = WriteAck::Quorum;
                 Request::Succeed(next)
@@ -239,6 +240,24 @@ impl Switches {
         }
         let holds = truth.is_sealing(log) || !world.histories[history].checkers.is_sealed();
         ensure(holds, "nothing but its successor lifts a seal (V6)", what)
+    }
+
+    /// Shows the checkers a generation that [`Self::check_log`] has missed. The first host can apply
+    /// the end of a seal and the drop of its log in one turn, while another host acts between them.
+    fn note_generation_of_dropped_log(
+        world: &mut World<'_>,
+        at: At,
+        next: &Arc<Generation>,
+    ) -> Verdict {
+        let cluster = world.cluster();
+        let facts = &cluster.logs[at.log];
+        let is_missed = cluster.truth.log_of(facts.copy).is_none()
+            && facts.former_policies.len() < next.number as usize;
+        let Some(history) = world[at].facts.history.filter(|_| is_missed) else {
+            return Ok(());
+        };
+        world.trace.mark("race: a drop met the end of a seal");
+        Self::begin_generation(world, history, next)
     }
 
     fn begin_generation(world: &mut World<'_>, history: usize, next: &Arc<Generation>) -> Verdict {
