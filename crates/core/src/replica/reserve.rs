@@ -7,7 +7,7 @@
 //! | free, of 32 parts | from then on |
 //! |---|---|
 //! | 11 | new commands are refused |
-//! | 9 | a copy that gets large commands stops taking entries. The journal would hold them up from 8 on |
+//! | 9 | a copy that gets large commands stops taking entries. |
 //! | 6 | so does one that gets small commands |
 //! | 4 | all other copies do. Until then they elect leaders, change members, and serve reads |
 //! | 1 | so does the catalog. The rest is for votes |
@@ -27,6 +27,9 @@ const LEFT_BY_CATALOG: u64 = 1;
 const TURN: u64 = 2;
 /// Largest weight of small commands. The journal takes their record to the last.
 const SMALL_BYTES: u64 = 2 << 10;
+/// Size from which on a segment takes larger records that far. It keeps them from its last MiB.
+const GROWN_BYTES: u64 = 8 << 20;
+const LEFT_FOR_EACH_BYTE: u64 = 8;
 
 /// The last segment whose space a journal has allocated, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -51,11 +54,17 @@ impl LastSegment {
         self.free.saturating_sub(self.capacity / PARTS * parts_left)
     }
 
-    const fn room_for_commands(self, weight: u64) -> u64 {
+    /// The larger commands are, the more they leave to smaller ones. A quiet log of Multi-Paxos
+    /// needs that to write its last commands again in an election.
+    fn room_for_commands(self, weight: u64) -> u64 {
+        let for_small = self.room(LEFT_BY_SMALL_COMMANDS);
+        let for_large = self.room(LEFT_BY_LARGE_COMMANDS);
         if weight <= SMALL_BYTES {
-            self.room(LEFT_BY_SMALL_COMMANDS)
+            for_small
+        } else if self.capacity < GROWN_BYTES {
+            for_large
         } else {
-            self.room(LEFT_BY_LARGE_COMMANDS)
+            for_large.max(for_small.saturating_sub(weight * LEFT_FOR_EACH_BYTE))
         }
     }
 }
@@ -134,7 +143,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             |weight: &u64| segment.is_final && *weight > segment.room_for_commands(*weight);
         // Such a leader refuses the commands, and goes on serving reads. No other could do more.
         let refuses = || self.leads() && self.disk_space(now).is_quorum_full;
-        let is_candidate = self.leading.status.role == RoleKind::Candidate;
+        // A candidate that has given up would otherwise bid again and again, and keep others from it.
+        let status = &self.leading.status;
+        let keeps_found =
+            status.role == RoleKind::Candidate || (status.leader.is_none() && !self.leading.room);
         self.reserve = Reserve {
             segment: Some(segment),
             taken: 0,
@@ -142,7 +154,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 .reserve
                 .wanted
                 .filter(|weight| never_fits(weight) && !refuses()),
-            found: if is_candidate { self.reserve.found } else { 0 },
+            found: if keeps_found { self.reserve.found } else { 0 },
         };
         self.reserve.wanted.is_none()
             && segment.room(LEFT_BY_ENTRIES) > 0
@@ -154,7 +166,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let Some(segment) = self.reserve.segment.filter(|segment| segment.is_final) else {
             return true;
         };
-        let weight = self.log.rewritten_bytes() + self.reserve.found;
+        // The voters mostly have the same entries.
+        let weight = self.log.rewritten_bytes().max(self.reserve.found);
         weight <= SMALL_BYTES || segment.queued + weight <= segment.room_for_commands(weight)
     }
 
@@ -190,5 +203,22 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Returns `true` if this iteration has taken any.
     pub const fn has_taken_room(&self) -> bool {
         self.reserve.taken > 0
+    }
+}
+
+#[test]
+fn commands_of_any_size_leave_room_for_those_of_a_third_of_it() {
+    for weight in [10_000, 100_000, 500_000] {
+        let capacity = 16 << 20;
+        let mut segment = LastSegment {
+            capacity,
+            free: capacity,
+            queued: 0,
+            is_final: true,
+        };
+        while weight <= segment.room_for_commands(weight) {
+            segment.free -= weight;
+        }
+        assert!(weight / 3 <= segment.room_for_commands(weight / 3));
     }
 }

@@ -56,7 +56,7 @@ fn start(world: &mut Simulation, policy: &'static str) {
             let log = cluster
                 .create::<Pile>(name, LogSpec::new(policy.parse()?))
                 .await?;
-            log.execute(&String::new()).await?;
+            log.execute(&"x".repeat(20_000)).await?;
         }
         Ok(())
     });
