@@ -3,9 +3,11 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::future::{FutureExt, Shared};
 use quorate_core::{NodeId, ReadLevel, RequestError};
 use quorate_node::Node;
 use quorate_raft::Raft;
+use tokio::task::unconstrained;
 
 use crate::harness::{
     Cluster, Counters, SLOW, count, increment, increment_surely, status, until, within,
@@ -28,7 +30,8 @@ async fn what_exceeds_the_budget_is_refused_at_once_and_not_kept() {
     let began = Instant::now();
     let mut waiting = Vec::new();
     let mut overloaded = 0;
-    for _ in 0..4000 {
+    while overloaded < 3000 {
+        assert!(began.elapsed() < Duration::from_secs(20));
         let mut fate = Box::pin(only.propose(Bytes::from(vec![b'x'; 4096])));
         let now = tokio::time::timeout(Duration::from_micros(100), &mut fate).await;
         match now {
@@ -40,14 +43,12 @@ async fn what_exceeds_the_budget_is_refused_at_once_and_not_kept() {
             Ok(other) => panic!("{other:?}"),
         }
     }
-    assert!(began.elapsed() < Duration::from_secs(20));
+    // On a slow machine, some have timed out by now, and others have taken their places.
+    let waiting: Vec<_> = waiting.into_iter().map(FutureExt::shared).collect();
+    let is_pending = |fate: &&_| unconstrained(Shared::clone(fate)).now_or_never().is_none();
+    let pending = waiting.iter().filter(is_pending).count();
     // Twice the budget: once in the queue, once in the replica.
-    assert!(
-        waiting.len() <= 2 * (1 << 20) / 4096,
-        "{} wait",
-        waiting.len()
-    );
-    assert!(overloaded >= 3000, "{overloaded} were refused");
+    assert!(pending <= 2 * (1 << 20) / 4096, "{pending} wait");
     assert!(status(&only).load.command_bytes_open <= 1 << 20);
     // Accepted commands fail as well, with the right error: they were never forwarded, or the old leader may have them.
     for fate in waiting {
