@@ -57,6 +57,7 @@ pub struct SenderInfo {
     /// `true` if it leads, and the members whose disks are not full are no quorum.
     pub quorum_full: bool,
     /// Bytes of commands that add data which still fit once its disk is full, unless it leads.
+    /// On a full disk, a log of a cluster tells the room for any command.
     pub disk_reserve: Option<u64>,
     /// Epoch in which it leads, and a result of [`stored_with`](crate::ReplicatedLog::stored_with)
     /// for the receiver. Entries of that epoch's log up to there are committed once the receiver

@@ -310,6 +310,7 @@ mod tests {
         for (to, call, golden) in [
             (Some(target), close, &b"\x05\x07\x02\x03\x04\x02\x08"[..]),
             (None, Call::Find, b"\x05\x08"),
+            (None, Call::Cancel, b"\x05\x0f"),
         ] {
             let body = Bytes::new();
             let mut head = Vec::new();
