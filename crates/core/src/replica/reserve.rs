@@ -29,6 +29,7 @@ const TURN: u64 = 2;
 const SMALL_BYTES: u64 = 2 << 10;
 /// Size from which on a segment takes larger records that far. It keeps them from its last MiB.
 const GROWN_BYTES: u64 = 8 << 20;
+/// Bytes that commands leave to smaller ones, for each byte of their own.
 const LEFT_FOR_EACH_BYTE: u64 = 8;
 
 /// The last segment whose space a journal has allocated, in bytes.

@@ -1,4 +1,4 @@
-//! What a service does with its clients: lookups, feeds and slow queries.
+//! Clients of a service: lookups, feeds and slow queries.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a service does with its clients: lookups, watches, leases and leadership.
+//! Clients of a service: lookups, watches, leases and leadership.
 
 use std::future::poll_fn;
 use std::pin::Pin;
