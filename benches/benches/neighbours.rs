@@ -2,19 +2,20 @@
 //!
 //! Three hosts share one runtime with two workers. Their directories are in `TMPDIR`.
 
+#[path = "tenant/load.rs"]
+mod load;
 mod tenant;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use quorate_core::{NodeId, ReadLevel};
-use quorate_node::{Client, Cluster, LogSpec, TestCluster};
+use quorate_core::ReadLevel;
+use quorate_node::{Cluster, TestCluster};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use self::load::{Result, rate, small, spec};
 use self::tenant::{Command, Tenant};
-
-type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 const SLOW: Duration = Duration::from_secs(3);
 const NEIGHBOURS: usize = 4;
@@ -46,38 +47,6 @@ impl Neighbour {
         }
         Ok(())
     }
-}
-
-/// Names the leader, so that the cluster moves none.
-fn spec() -> LogSpec {
-    LogSpec::default().hosts([1, 2, 3].map(NodeId))
-}
-
-fn small() -> Command {
-    Command::Write("x".repeat(256))
-}
-
-/// Repeats a command from several tasks, and returns the commands a second.
-async fn rate<const SAYS_SO: bool>(
-    log: &Client<Tenant<SAYS_SO>>,
-    clients: usize,
-    command: Command,
-    time: Duration,
-) -> Result<f64> {
-    let began = Instant::now();
-    let mut tasks = JoinSet::new();
-    for (log, command) in vec![(log.clone(), command); clients] {
-        tasks.spawn(async move {
-            let mut count = 0.0;
-            while began.elapsed() < time {
-                log.execute(&command).await?;
-                count += 1.0;
-            }
-            Ok(count)
-        });
-    }
-    let count: Result<f64> = tasks.join_all().await.into_iter().sum();
-    Ok(count? / began.elapsed().as_secs_f64())
 }
 
 async fn start() -> Result<TestCluster> {

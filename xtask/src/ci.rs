@@ -101,6 +101,8 @@ const FRESH_SWITCHES: u64 = 100;
 const SHARD_SEEDS: u64 = 150;
 /// Seeds of the real runtime: as many that stay, and that are new.
 const RUNTIME_SEEDS: u64 = 60;
+/// The same with an archive.
+const ARCHIVE_SEEDS: u64 = 20;
 /// Logs that also run with short lists, and the number of seeds for each.
 const SHORT_LISTS: ([&str; 5], u64) = (["raft", "paxos", "primary-backup", "hosts", "cluster"], 50);
 /// First of the seeds that all lose directories, and the number of new ones for each log.
@@ -140,8 +142,7 @@ fn is_ci() -> bool {
 /// Checks of the code and all tests. One of the tests checks the rules of `cargo xtask tidy`.
 fn checks(seed: u32, all: bool) -> Vec<Step> {
     // Of the examples, those that run below. Clippy checks the others, and `counter` runs as a doctest.
-    const EXAMPLES: &str =
-        "build --workspace --example embed --example mutants --bin quorate-shard-sim";
+    const EXAMPLES: &str = "build --workspace --example embed --example undo --example mutants --bin quorate-shard-sim";
     // From the tests' build, because an optimised one would take longer than these seeds.
     const SHARDS: &str = "quorate-shard-sim";
     const PS: &str = "test --workspace --bins ps_follows -- --ignored";
@@ -150,7 +151,7 @@ fn checks(seed: u32, all: bool) -> Vec<Step> {
     const DOCS: &str = "doc --workspace --no-deps --lib --bin xtask --bin *-lab --example counter";
     // `--all-targets` would leave out the benchmarks that run only by name.
     const CLIPPY: &str = "clippy --workspace --lib --bins --tests --examples --bench * \
-        -F quorate-benches/kv,quorate-benches/counts,quorate-netsim/program --";
+        -F quorate-benches/archive,quorate-benches/kv,quorate-benches/counts,quorate-netsim/program --";
     // Each version of Rust has lints of its own. A user with another one only sees them.
     let linted = needs::CLIPPY
         .probe()
@@ -230,12 +231,19 @@ fn simulations(seed: u32) -> Vec<Step> {
 }
 
 /// The real `Cluster`, its clients and some programs, from seeds.
-fn runtime_simulations(seed: u32) -> [Step; 4] {
+fn runtime_simulations(seed: u32) -> [Step; 6] {
+    let archive = format!("xtask sim --log runtime --archive --seeds {ARCHIVE_SEEDS}");
     let fixed = format!("xtask sim --log runtime --seeds {RUNTIME_SEEDS}");
     let twice = "xtask sim --log runtime --seeds 8 --twice";
     [
         step("simulation of the runtime", &fixed),
         step("simulation of the runtime, twice", twice),
+        step("simulation of the archive", &archive),
+        step(
+            "simulation of the archive, fresh",
+            &format!("{archive} --from {seed}"),
+        )
+        .fresh(),
         step("simulated programs", &format!("test {SEEDED_BUILD}")).env("RUSTFLAGS", SEEDED_FLAGS),
         step(
             "simulation of the runtime, fresh",
@@ -310,6 +318,12 @@ fn clusters(all: bool) -> Result<Vec<Step>> {
     }
     steps.push(step("a cluster that heals", "xtask demo --heal").slow());
     steps.push(step("a log that changes its protocol", "xtask demo --switch").slow());
+    steps.push(built("a mistake that is undone", "examples/undo", "").slow());
+    steps.push(
+        script("an archive in S3", "crates/s3-test/run.sh")
+            .needs(&[needs::SEAWEED, needs::NAMESPACES])
+            .slow(),
+    );
     let upgrade = step("upgrade", "xtask upgrade").needs(&[needs::RELEASES]);
     steps.push(upgrade.slow());
     Ok(steps)

@@ -53,6 +53,7 @@ const UPGRADE_LIBRARY: &str = "test --package quorate --test upgrade -- --ignore
 /// The hosts of these demos are programs on the library, which the lab does not link. Without
 /// optimisation, they would overload a small machine.
 const LIBRARY_DEMO: &str = "run --release --package quorate --features metrics --example";
+const UNDO_DEMO: &str = "run --profile quick --package quorate --features archive --example undo";
 const COUNTS: &str = "bench --package quorate-benches --features counts --bench counts";
 
 const OPTIONS: &str = "\nOptions:\n  -h, --help  Print help";
@@ -97,6 +98,7 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
         }
         "demo" if arguments == ["--heal"] => run::run(&format!("{LIBRARY_DEMO} heal"))?,
         "demo" if arguments == ["--switch"] => run::run(&format!("{LIBRARY_DEMO} switch"))?,
+        "demo" if arguments == ["--undo"] => run::run(UNDO_DEMO)?,
         #[cfg(unix)]
         "demo" | "cluster" | "soak" | "compare" | "overload" => lab::go_on(words).map(|()| true)?,
         "sim" => run::sim(arguments)?,

@@ -165,6 +165,13 @@ impl Heard {
         self.report(host)?.copies.get(&copy)
     }
 
+    /// Returns what the latest leader of a log says about its archive.
+    pub(crate) fn archived(&self, copy: CopyId) -> Option<crate::Archived> {
+        let copies = self.reports().filter_map(|report| report.copies.get(&copy));
+        let leaders = copies.filter_map(|copy| Some((copy.lead()?.epoch, copy.notes.archive.0)));
+        leaders.max_by_key(|(epoch, _)| *epoch)?.1
+    }
+
     /// Returns `true` if a copy votes and stores entries. It may be far behind in applying them.
     pub(crate) fn counts(&self, host: NodeId, copy: CopyId) -> bool {
         let copy = self.copy(host, copy);

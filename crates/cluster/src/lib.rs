@@ -45,7 +45,7 @@ pub use driver::{Action, CopyState, Local, LogState, Opening, Peer, Task};
 pub use keeper::Keeper;
 pub use planner::{Forecast, Goal, UnmetGoal};
 pub use settings::Settings;
-pub use view::{CopyHealth, Health, HostHealth, LogHealth, Standing};
+pub use view::{Archived, CopyHealth, Health, HostHealth, LogHealth, Standing};
 
 #[doc(hidden)]
 pub use backoff::pause_after;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::catalog::{CopyId, HostRecord, LogId};
 use crate::settings::Timing;
-use crate::view::Troubles;
+use crate::view::{Archived, Troubles};
 
 /// Message of a keeper. New variants go to the end, and bytes behind one are left to later versions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -148,6 +148,20 @@ pub(crate) struct Notes {
     /// `true` once all copies have been seen with the fault that this one still has.
     pub(crate) is_fault_shared: bool,
     pub(crate) usage: Usage,
+    /// Those of all copies travel behind the last notes, and only from a host with an archive.
+    #[serde(skip)]
+    pub(crate) archive: ArchiveNote,
+}
+
+/// Progress of a copy's uploads, if its host has an archive. As with a [`CommitIndex`], progress is
+/// no news.
+#[derive(Clone, Copy, Debug, Default, Eq, Serialize, Deserialize)]
+pub(crate) struct ArchiveNote(pub(crate) Option<Archived>);
+
+impl PartialEq for ArchiveNote {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.is_some() == other.0.is_some()
+    }
 }
 
 /// Size and load of a copy. All compare as equal, as a [`CommitIndex`] does.
@@ -365,6 +379,10 @@ impl Message {
             for copy in report.copies.values() {
                 bytes = append(&copy.notes, bytes);
             }
+            let archives = report.copies.values().map(|copy| copy.notes.archive);
+            if archives.clone().any(|note| note.0.is_some()) {
+                bytes = archives.fold(bytes, |bytes, note| append(&note, bytes));
+            }
         }
         bytes.into()
     }
@@ -381,6 +399,9 @@ impl Message {
             (details.catalog_version, rest) = postcard::take_from_bytes(rest).unwrap_or_default();
             for copy in report.copies.values_mut() {
                 (copy.notes, rest) = postcard::take_from_bytes(rest).unwrap_or_default();
+            }
+            for copy in report.copies.values_mut() {
+                (copy.notes.archive, rest) = postcard::take_from_bytes(rest).unwrap_or_default();
             }
             report.details = Some(details);
         }
@@ -472,6 +493,11 @@ mod tests {
             Message::decode(&[&bytes[..], b"later"].concat()),
             Some(message)
         );
+        let archived = [&bytes[..], b"\x01\x07\x08\x09\0"].concat();
+        assert_eq!(
+            Message::decode(&archived).expect("a report").encode(),
+            archived
+        );
     }
 
     #[test]
@@ -488,6 +514,7 @@ mod tests {
                 bytes: 5,
                 commands_per_second: 6,
             },
+            archive: ArchiveNote::default(),
         };
         assert_eq!(
             append(&notes, Vec::new()),

@@ -123,6 +123,8 @@ mod runtime;
 pub mod simulation;
 
 pub use builder::NodeBuilder;
+#[cfg(feature = "archive")]
+pub use cluster::archive;
 #[cfg(feature = "policy")]
 pub use cluster::{Cluster, ClusterConfig, ClusterError, DiskMachine, LogContext, TestCluster};
 #[allow(deprecated, reason = "former name")]
@@ -149,7 +151,7 @@ pub use offline::{
 };
 #[cfg(feature = "policy")]
 pub use quorate_cluster::{
-    Catalog, CopyHealth, Goal, Health, HostHealth, HostState, LogHealth, LogId, LogSpec,
+    Archived, Catalog, CopyHealth, Goal, Health, HostHealth, HostState, LogHealth, LogId, LogSpec,
     ReadCopies, Standing as CopyStanding, UnmetGoal,
 };
 pub use quorate_core::{Halted, ReadOptions, ReadStamp};

@@ -68,6 +68,8 @@ pub use quorate_journal as journal;
 pub use quorate_kv as kv;
 #[cfg(feature = "node")]
 pub use quorate_node as node;
+#[cfg(feature = "archive")]
+pub use quorate_node::archive;
 #[cfg(feature = "simulation")]
 pub use quorate_node::simulation;
 #[cfg(feature = "paxos")]

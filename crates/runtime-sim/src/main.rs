@@ -8,13 +8,16 @@
 //! | `clients.rs` | writers, readers, feeds and watches |
 //! | `fences.rs` | leaders and their fences |
 //! | `operator.rs` | orders, backups and restores |
+//! | `archives.rs`, `store.rs` | the checks of an archive, and its unreliable store |
 
+mod archives;
 mod book;
 mod clients;
 mod fences;
 mod list;
 mod operator;
 mod scene;
+mod store;
 
 use std::process::ExitCode;
 use std::sync::atomic::AtomicU64;
@@ -45,6 +48,9 @@ struct Arguments {
     /// With `--replay`: print the log output of all hosts. `RUST_LOG` filters it.
     #[arg(long, requires = "replay")]
     trace: bool,
+    /// Let the hosts upload to an archive whose store is slow and fails.
+    #[arg(long)]
+    archive: bool,
     /// Run each seed twice, and fail if the traces differ.
     #[arg(long)]
     twice: bool,
@@ -59,7 +65,7 @@ struct Arguments {
 impl Arguments {
     /// Returns `true` if the seed has passed.
     fn run(&self, seed: u64) -> bool {
-        let run = || run_seed(seed, &mut scene::run);
+        let run = || run_seed(seed, &mut |world| scene::run(world, self.archive));
         match run() {
             Ok(hash) if self.twice && run().ok() != Some(hash) => {
                 println!("FAILED seed {seed} after 0 s: two runs have the same trace: they differ");
@@ -72,7 +78,8 @@ impl Arguments {
                 println!("FAILED {}", failure.summary);
             }
         }
-        println!("  cargo xtask sim --log runtime --replay {seed} --trace");
+        let archive = if self.archive { " --archive" } else { "" };
+        println!("  cargo xtask sim --log runtime{archive} --replay {seed} --trace");
         false
     }
 }

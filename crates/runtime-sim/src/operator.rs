@@ -225,7 +225,7 @@ async fn index_of(log: &Client<List>) -> Option<u64> {
 }
 
 /// Reads a backup. Fails if there is none, or the process has just died in a call of its disk.
-fn read(path: &Path) -> io::Result<List> {
+pub(crate) fn read(path: &Path) -> io::Result<List> {
     match Cluster::read_backup(path, KIND, |chunks| Ok(List::restore(chunks))) {
         Ok(Ok(list)) => Ok(list),
         Err(error) if error.kind() != ErrorKind::InvalidData => Err(error),

@@ -10,6 +10,7 @@ use quorate::{
 };
 use tokio::task::JoinSet;
 
+use crate::archives::Archives;
 use crate::book::Book;
 use crate::clients::{Callers, Dice, IDLE_MAX};
 use crate::fences::Fences;
@@ -33,13 +34,14 @@ pub(crate) struct Shared {
     pub(crate) running: RefCell<Vec<Weak<Cluster>>>,
     size_bits: u64,
     fences: Fences,
+    archives: Option<Rc<Archives>>,
     policy: Policy,
     timeouts: SessionConfig,
     dice: Rc<Dice>,
 }
 
 impl Shared {
-    fn draw(dice: Rc<Dice>) -> Self {
+    fn draw(dice: Rc<Dice>, has_archive: bool) -> Self {
         let mut timeouts = SessionConfig::default();
         // In half of the runs, short faults already let deadlines pass or sessions expire.
         if dice.below(2) == 0 {
@@ -58,6 +60,7 @@ impl Shared {
             busy: Rc::default(),
             fences: Fences::default(),
             policy: draw_policy(&dice),
+            archives: has_archive.then(|| Archives::draw(&dice).into()),
             timeouts,
             dice,
         }
@@ -65,7 +68,12 @@ impl Shared {
 
     async fn host(self: &Rc<Self>, host: SimulatedHost) -> Outcome {
         let cluster = host
-            .start(|config| config.machine(KIND, List::default).timeouts(self.timeouts))
+            .start(|mut config| {
+                if let Some(archives) = &self.archives {
+                    config = config.archive(archives.for_uploads.clone());
+                }
+                config.machine(KIND, List::default).timeouts(self.timeouts)
+            })
             .await?;
         let spec = LogSpec::new(self.policy);
         let client = loop {
@@ -90,6 +98,9 @@ impl Shared {
         let mut tasks = JoinSet::new();
         tasks.spawn_local(callers.run());
         tasks.spawn_local(operator.run());
+        if let Some(archives) = self.archives.clone() {
+            tasks.spawn_local(archives.watch(cluster.clone()));
+        }
         let cluster = Rc::new(cluster);
         self.running.borrow_mut().push(Rc::downgrade(&cluster));
         self.fences.follow(&cluster).await
@@ -110,13 +121,16 @@ impl Shared {
     }
 }
 
-pub(crate) fn run(world: &mut Simulation) {
-    let shared = Rc::new(Shared::draw(Dice::new(world.random(u64::MAX))));
+pub(crate) fn run(world: &mut Simulation, has_archive: bool) {
+    let shared = Rc::new(Shared::draw(Dice::new(world.random(u64::MAX)), has_archive));
     let [of_hosts, of_client, of_check] = [(); 3].map(|()| Rc::clone(&shared));
     world.start(shared.hosts, async move |host| of_hosts.host(host).await);
     world.client(async move |config| of_client.client(config).await);
 
     shared.orders_until.set(world.elapsed() + FAULTS);
+    if let Some(archives) = &shared.archives {
+        archives.store.fail_until(world.elapsed() + FAULTS);
+    }
     world.random_faults(FAULTS);
     shared.dice.is_calm.set(true);
     world.wait_until("all orders have ended", || {
@@ -155,6 +169,11 @@ pub(crate) fn run(world: &mut Simulation) {
     world.wait_until("one host has the highest fence", || {
         shared.fences.has_one_leader()
     });
+    if let Some(archives) = shared.archives.clone() {
+        world.on(1, async move |cluster| {
+            archives.check(&cluster, &state.reply).await
+        });
+    }
 }
 
 /// Waits until each living client has seen this length.

@@ -42,7 +42,7 @@ pub use error::{ConstraintKind, Error, SqlError};
 pub use files::{export, import, import_migrated};
 pub use machine::Sqlite;
 pub use rows::Output;
-pub use statement::Statement;
+pub use statement::{Statement, describe_command};
 pub use transact::Reads;
 pub use value::Value;
 pub use watch::RowsWatch;

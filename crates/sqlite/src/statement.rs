@@ -183,6 +183,29 @@ pub(crate) enum Work {
     Vacuum,
 }
 
+/// Returns the SQL and the parameters of a command from a feed or an archive, as one line for people
+/// to read. `None` if these bytes are no such command, as at a switch of the rules.
+pub fn describe_command(command: &[u8]) -> Option<String> {
+    Some(match Command::decode(command)? {
+        Command::Transaction(all) | Command::Since(_, Work::Transaction(all, _)) => {
+            let describe = |Statement { sql, params, .. }| format!("{sql:?} {params:?}");
+            all.into_iter().map(describe).collect::<Vec<_>>().join("; ")
+        }
+        Command::Migration { script, .. }
+        | Command::Since(
+            _,
+            Work::Migration {
+                script: Some(script),
+                ..
+            },
+        ) => {
+            format!("migration {script:?}")
+        }
+        Command::Since(_, Work::Migration { .. }) => "check of the migrations".to_owned(),
+        Command::Since(_, Work::Vacuum) => "vacuum".to_owned(),
+    })
+}
+
 impl Command {
     pub(crate) fn transaction(mut statements: Vec<Statement>) -> Result<Self, SqlError> {
         statements.iter().try_for_each(Statement::check_params)?;

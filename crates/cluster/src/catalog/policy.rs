@@ -77,7 +77,8 @@ impl Log {
     }
 
     /// Returns the policies that its name is known to have had or to get, in the order of time.
-    pub(super) fn known_policies(&self) -> Vec<Policy> {
+    #[doc(hidden)]
+    pub fn known_policies(&self) -> Vec<Policy> {
         let mut known = self.former_policies.clone();
         // Version 2 has kept only these.
         let earlier = [self.first_policy, self.founding_policy]

@@ -5,11 +5,11 @@ use std::time::Duration;
 use quorate_core::{Instant, Position};
 
 use super::Keeper;
-use crate::catalog::CopyId;
+use crate::catalog::{CopyId, LogId};
 use crate::driver::{CopyState, LogState};
 use crate::report::{CopyReport, Notes, Pace, Progress, Usage};
 use crate::view::thresholds::{STALL, WITHOUT_QUORUM};
-use crate::view::{Blame, Excuse, Trouble, Troubles};
+use crate::view::{Archived, Blame, Excuse, Trouble, Troubles};
 
 /// Time over which the rate of commands is measured.
 const RATE_PERIOD: Duration = Duration::from_secs(5);
@@ -73,6 +73,12 @@ impl Noted {
         self.notes.usage = state
             .map(|state| self.meter.usage(now, state, is_live))
             .unwrap_or_default();
+        let archive = state.and_then(|state| state.copy.archive.as_deref());
+        self.notes.archive.0 = archive.map(|archive| Archived {
+            position: archive.position,
+            time: archive.time,
+            behind: archive.behind,
+        });
         self.has_applied |= progress.applies;
     }
 }
@@ -93,6 +99,17 @@ impl Keeper {
             noted.faulty_since = blame.and(noted.faulty_since.or(Some(now)));
             noted.notes.is_fault_shared = blame == Some(Blame::Log);
         }
+    }
+
+    /// Returns the last reported progress of a log's archive. That in the view may be 10 s older.
+    #[doc(hidden)]
+    pub fn archived(&self, id: LogId) -> Option<Archived> {
+        let log = self
+            .catalog
+            .logs
+            .get(&id)
+            .filter(|log| !log.is_in_memory())?;
+        self.heard.archived(CopyId::new(id, log.birth))
     }
 
     /// Says whether this host can be ready although this copy applies no commands.

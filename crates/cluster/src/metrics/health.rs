@@ -71,6 +71,11 @@ impl Metrics {
             let help = "Goals that are not met";
             put("unmet_goals", help, |log| log.unmet.len().into());
         }
+        if let Some(archived) = log.and_then(|log| log.archived) {
+            let help = "Age of the oldest write that is not in the archive";
+            let mut family = self.family("archive_behind_seconds", help);
+            family.add(&[], archived.behind.as_secs());
+        }
         let mut family = self.family("unmet_goal", "1 for each goal that is not met");
         let mut written = Vec::new();
         for unmet in log.iter().flat_map(|log| &log.unmet) {

@@ -314,8 +314,8 @@ impl FirstLog {
             progress: Some(progress),
             notes: Notes {
                 troubles,
-                is_fault_shared: false,
                 usage,
+                ..Notes::default()
             },
             ..CopyReport::default()
         }

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::time::Duration;
 
-use quorate_core::{NodeId, Policy};
+use quorate_core::{NodeId, Policy, Position, Timestamp};
+use serde::{Deserialize, Serialize};
 
 use super::{CopyHealth, Finding, Trouble};
 use crate::catalog::{HostState, LogId};
@@ -56,6 +58,8 @@ pub struct LogHealth {
     pub commands_per_second: u64,
     /// [`Self::bytes`] in MiB.
     pub mebibytes: u64,
+    /// Progress of its archive. `None` without an archive, and while no leader is heard.
+    pub archived: Option<Archived>,
     /// Hint of the program, from a live copy.
     #[doc(hidden)]
     pub hint: Option<u32>,
@@ -81,6 +85,18 @@ pub struct LogHealth {
     pub shared_fault: Option<Trouble>,
     /// Its voters, and during a joint change also the former ones.
     pub(super) voters: Vec<Vec<NodeId>>,
+}
+
+/// Part of a log that is in its archive, as its leader has last reported it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Archived {
+    /// Log index up to which all writes can be restored. Zero until a new leader has caught up.
+    pub position: Position,
+    /// Log time of that entry.
+    pub time: Timestamp,
+    /// Age of the oldest write that the leader has not uploaded. Zero if there is none.
+    pub behind: Duration,
 }
 
 /// Health of one host.

@@ -50,6 +50,7 @@ impl LogHealth {
             bytes,
             mebibytes: bytes >> 20,
             commands_per_second: rates.max().unwrap_or(0),
+            archived: view.heard.archived(copy).filter(|_| !log.is_in_memory()),
             hint: view.hint(copy, log),
             is_changing: log.change.is_some() || !log.leaving.is_empty(),
             policy: log.policy,
@@ -107,6 +108,7 @@ impl Case<'_> {
             self.add_copies();
         }
         self.add_troubles();
+        self.add_archive();
         let is_well = self.health.missed_goals().next().is_none();
         let preferred = self
             .log
@@ -132,7 +134,13 @@ impl Case<'_> {
         }
         let about = cause.subject(self.copy.log);
         let level = match goal {
-            None if matches!(cause, Cause::Copy(_, Trouble::Slow { .. })) => Level::Note,
+            None if matches!(
+                cause,
+                Cause::Copy(_, Trouble::Slow { .. } | Trouble::ArchiveGap { .. })
+            ) =>
+            {
+                Level::Note
+            }
             Some(Goal::Service) => Level::Down,
             Some(Goal::Leader | Goal::Balance) => Level::Note,
             Some(Goal::Hosts | Goal::Zones) if self.health.is_changing => Level::Note,
@@ -237,6 +245,18 @@ impl Case<'_> {
                 };
                 self.add(goal, trouble.clone().cause(host, &log.hosts), None);
             }
+        }
+    }
+
+    /// Adds a leader without an archive, if this host has one.
+    fn add_archive(&mut self) {
+        let heard = self.view.heard;
+        let has_archive = |host, copy| Some(heard.copy(host, copy)?.notes.archive.0.is_some());
+        if let Some(leader) = self.health.leader
+            && has_archive(self.view.settings.id, CopyId::CATALOG) == Some(true)
+            && has_archive(leader, self.copy) == Some(false)
+        {
+            self.add(None, Cause::Copy(leader, Trouble::NoArchive), None);
         }
     }
 

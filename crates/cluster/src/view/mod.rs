@@ -47,7 +47,7 @@ pub(crate) use self::blame::Blame;
 pub use self::finding::{Cause, Finding, Hosts, Level, Subject};
 pub(crate) use self::finding::{Remedy, Unmet};
 pub use self::first_log::{FirstLog, FirstLogTracker, MemberReport};
-pub use self::health::{Health, HostHealth, LogHealth};
+pub use self::health::{Archived, Health, HostHealth, LogHealth};
 pub use self::readiness::{CopyReadiness, Excuse, Recovery};
 pub use self::standing::{CopyHealth, Standing};
 use self::thresholds::SILENCE;

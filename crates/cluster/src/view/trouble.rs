@@ -1,7 +1,7 @@
 //! Troubles of one copy, and the one function that finds them in its record.
 
 use quorate_core::{NodeId, Position};
-use quorate_host::engine::{CopyStatus, Unsaved};
+use quorate_host::engine::{ArchiveStatus, CopyStatus, Unsaved};
 use serde::{Deserialize, Serialize};
 
 use crate::LogState;
@@ -64,6 +64,15 @@ pub enum Trouble {
     Slow {
         kind: String,
     },
+    ArchiveBehind {
+        seconds: u64,
+        why: String,
+    },
+    ArchiveGap {
+        after: Position,
+        before: Position,
+    },
+    NoArchive,
 }
 
 impl Trouble {
@@ -111,7 +120,24 @@ impl Trouble {
                 .map(|laggard| Self::SlowsWrites { laggard }),
             copy.slow_kind.clone().map(|kind| Self::Slow { kind }),
         ];
-        all.into_iter().flatten().collect()
+        let of_archive = copy.archive.as_deref().map(Self::of_archive);
+        let all = all.into_iter().chain(of_archive.unwrap_or_default());
+        all.flatten().collect()
+    }
+
+    fn of_archive(archive: &ArchiveStatus) -> [Option<Self>; 2] {
+        // Each other number lets all hosts compute their views again.
+        let seconds = archive.behind.as_secs();
+        let seconds = seconds - seconds % 10_u64.pow(seconds.max(1).ilog10());
+        [
+            archive
+                .delay
+                .clone()
+                .map(|why| Self::ArchiveBehind { seconds, why }),
+            archive
+                .gap
+                .map(|(after, before)| Self::ArchiveGap { after, before }),
+        ]
     }
 
     fn of_builds(copy: &CopyStatus) -> Option<Self> {

@@ -88,6 +88,16 @@ table! {
     Self::Slow { kind } => "slow_machine",
         "a slow command or query of {kind:?} has held up other work on {hosts}",
         step: "set `MAY_BE_SLOW` in the machine {kind:?}";
+    Self::ArchiveBehind { seconds, why } => "archive_behind",
+        "its archive is over {seconds} s behind on {hosts}: {why}",
+        step: "check that {hosts} can write to the store of the archive, and quickly enough";
+    Self::ArchiveGap { after, before } => "archive_gap",
+        "its archive cannot restore the indexes between {after} and {before}, which {hosts} no \
+         longer had",
+        step: "if that recurs, give {hosts} a quicker store or a larger budget";
+    Self::NoArchive => "no_archive",
+        "it is not archived, because its leader on {hosts} has no archive",
+        step: "set `ClusterConfig::archive` on {hosts}";
     Self::Undecodable => "undecodable",
         "it cannot save its state on {hosts}, because the type does not decode what it has encoded",
         step: "correct the serde attributes of the state, and restart {hosts} with that program";
@@ -192,8 +202,8 @@ table! {
          up, on {empty}",
         step: "keep the directory of {kept}, which has the remaining data. Unless {empty} can get \
                the former disks back, rescue the logs into a new cluster: stop all hosts, save \
-               each log with `Cluster::backup_stopped`, start hosts on new directories, and call \
-               `restore` for each",
+               them with `Archive::save_stopped`, start hosts on new directories, and call \
+               `restore_all`",
         server: "keep the directory of {kept}, which has the remaining data. Unless {empty} can \
                  get the former disks back, rescue the log into a new cluster: stop all hosts, and \
                  save each data set with quorate-kv recover --database on {kept}. Use quorate-kv \

@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{EntryPage, Replica};
+use super::{EntryPage, EntryStamp, Replica};
 use crate::parts::list_limit;
 use crate::{
     Batch, BatchKind, Committed, Epoch, Position, Ranges, ReplicatedLog, SessionCall, SnapshotMeta,
@@ -155,10 +155,28 @@ pub struct AppliedCommands {
     runs: Vec<Committed>,
     skipped: Ranges,
     next: Position,
-    time_before: Timestamp,
+    before: EntryStamp,
 }
 
 impl AppliedCommands {
+    /// Returns the commands of a page, without those at the `skipped` log indexes.
+    #[doc(hidden)]
+    pub fn from_parts(page: EntryPage, skipped: Ranges) -> Self {
+        Self {
+            next: page.last().next(),
+            before: page.before,
+            runs: page.runs,
+            skipped,
+        }
+    }
+
+    /// Returns all its entries, and the log indexes of those that had no effect.
+    #[doc(hidden)]
+    pub fn into_parts(self) -> (EntryPage, Ranges) {
+        let Self { before, runs, .. } = self;
+        (EntryPage { before, runs }, self.skipped)
+    }
+
     /// Returns the log index behind these entries, at which a reader continues.
     pub const fn next(&self) -> Position {
         self.next
@@ -194,7 +212,7 @@ impl AppliedCommands {
         let runs = self.runs.iter();
         let times = runs.map(|run| (run.first, run.batch.label().time));
         let stamped = times.filter(|(_, time)| *time != Timestamp::ZERO);
-        [(Position::ZERO, self.time_before)]
+        [(Position::ZERO, self.before.time)]
             .into_iter()
             .chain(stamped)
     }
@@ -214,12 +232,7 @@ pub struct StoredCommands {
 impl StoredCommands {
     /// Returns the applied commands in the page that begins at [`Self::first`].
     pub fn in_page(self, page: EntryPage) -> AppliedCommands {
-        AppliedCommands {
-            next: page.last().next(),
-            time_before: page.before.time,
-            runs: page.runs,
-            skipped: self.skipped,
-        }
+        AppliedCommands::from_parts(page, self.skipped)
     }
 }
 
@@ -279,12 +292,15 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             .unwrap_or_default()
             .min(self.leading.status.committed);
         let next = from.max(Position(1));
-        let time_before = (next <= last.next()).then(|| self.time_before(next));
+        let before = (next <= last.next()).then(|| EntryStamp {
+            epoch: self.epoch_before(next).unwrap_or_default(),
+            time: self.time_before(next),
+        });
         let mut found = AppliedCommands {
             runs: Vec::new(),
             skipped: Ranges::new(),
             next,
-            time_before: time_before.unwrap_or_default(),
+            before: before.unwrap_or_default(),
         };
         if found.next <= last && found.next <= skipped.after {
             return None;
@@ -310,6 +326,20 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             });
         }
         Some(found)
+    }
+
+    /// Returns the stamp of the last applied entry. `None` while the state cannot be used.
+    #[doc(hidden)]
+    pub fn applied_stamp(&self) -> Option<EntryStamp> {
+        self.applied_for_reads().map(|_| EntryStamp {
+            epoch: self.state.epoch,
+            time: self.state.bookkeeping.time,
+        })
+    }
+
+    fn epoch_before(&self, next: Position) -> Option<Epoch> {
+        let before = Some(next.prev()).filter(|before| *before > Position::ZERO)?;
+        self.held_for_feeds(before, 1).map(|(epoch, _)| epoch)
     }
 
     /// Returns the log time of the last entry before `next` that has one. Zero if the log has

@@ -48,7 +48,7 @@ pub use self::snapshots::{
 };
 use self::space::Space;
 #[doc(hidden)]
-pub use self::status::{CopyStatus, Counters, Unsaved};
+pub use self::status::{ArchiveStatus, CopyStatus, Counters, Unsaved};
 
 /// Longest time for which a stop waits for the last snapshot. Without it, the next start is slow.
 const LAST_SNAPSHOT_MAX: Duration = Duration::from_secs(20);

@@ -4,7 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use quorate_core::{
     Durability, Halted, Health, Incarnation, Life, Mark, NodeId, Participation, Position,
-    ReplicatedLog, SealStatus, SnapshotFetch, SnapshotMeta, StateMachine, Status, TransferReason,
+    ReplicatedLog, SealStatus, SnapshotFetch, SnapshotMeta, StateMachine, Status, Timestamp,
+    TransferReason,
 };
 
 use super::{Engine, JournalStatus};
@@ -109,6 +110,24 @@ pub struct CopyStatus {
     pub was_slow: bool,
     /// The kind of such a machine, if that does not say that it may be slow.
     pub slow_kind: Option<String>,
+    /// `None` if its host has no archive. It is only filled in while the copy leads.
+    pub archive: Option<Box<ArchiveStatus>>,
+}
+
+/// Progress of a leader's uploads to the archive.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct ArchiveStatus {
+    /// Last entry in the archive. Zero until this leader has caught up once.
+    pub position: Position,
+    /// Log time of that entry.
+    pub time: Timestamp,
+    /// Age of the oldest entry that is not uploaded.
+    pub behind: Duration,
+    /// Reason for which that is far older than it should be.
+    pub delay: Option<String>,
+    /// Last entry before a recent gap, and the first one behind it.
+    pub gap: Option<(Position, Position)>,
 }
 
 /// Reason for which a snapshot was not written.
@@ -213,6 +232,7 @@ impl CopyStatus {
             applying_for: Duration::ZERO,
             was_slow: false,
             slow_kind: None,
+            archive: None,
         }
     }
 }

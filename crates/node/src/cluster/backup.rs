@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
-use quorate_cluster::{Catalog, CopyId};
+use quorate_cluster::{Catalog, CopyId, Log, LogId};
 use quorate_core::{MalformedSnapshot, Position, ReadLevel, StateMachine};
 use quorate_host::Restore;
 use quorate_switch::{SwitchableConfig, SwitchableLog};
@@ -24,7 +24,7 @@ use crate::remote::export::Pieces;
 use crate::runtime::background::in_task;
 use crate::runtime::system::random;
 use crate::runtime::tasks::spawn_blocking_future;
-use crate::{ClientError, HistoryId, StoppedLogs, StoppedMember};
+use crate::{ClientError, HistoryId, StartError, StoppedLogs, StoppedMember};
 
 impl Cluster {
     /// Writes the state of a log to a file on this host, and returns the last log index in it.
@@ -61,11 +61,18 @@ impl Cluster {
             // later call.
             let call = Arc::new(());
             let caller = Arc::downgrade(&call);
+            let label = label(&self.catalog(), name);
             // A copy has one export at a time, which a paused caller must not keep.
             let written = in_task(async move {
                 for _ in 0..Download::ATTEMPTS_MAX {
                     let download = members.download(level.into()).await?;
-                    match write(download, log.kind.clone(), &path, caller.clone()).await {
+                    let head = BackupFile {
+                        kind: log.kind.clone(),
+                        position: download.position,
+                        has_lengths: download.has_lengths,
+                        log: label.clone(),
+                    };
+                    match write(download, head, &path, caller.clone()).await {
                         Err(ClusterError::Log(ClientError::TimedOut)) => {}
                         written => return written,
                     }
@@ -158,7 +165,7 @@ impl Cluster {
         kind: &str,
         path: impl Into<PathBuf>,
     ) -> Result<(), ClusterError> {
-        write_machine(machine, kind, Position::ZERO, path.into())
+        Self::backup_machine_at(machine, kind, Position::ZERO, path)
     }
 
     /// Does the same for a state that has the commands up to this log index, such as an edited
@@ -172,7 +179,7 @@ impl Cluster {
         position: Position,
         path: impl Into<PathBuf>,
     ) -> Result<(), ClusterError> {
-        write_machine(machine, kind, position, path.into())
+        write_machine(machine, &head_of::<S>(kind, position), path.into())
     }
 
     fn write_stopped<S: StateMachine>(
@@ -188,42 +195,66 @@ impl Cluster {
         let (id, log) = catalog
             .find(name)
             .ok_or_else(|| ClusterError::NotFound(name.to_owned()))?;
-        let copy = Typed::name(CopyId::new(id, log.birth));
-        let config = SwitchableConfig::for_reading(log.opening_policy(), &log.founders);
-        let read =
-            |logs: StoppedLogs| logs.read_with::<SwitchableLog, S>(&copy, config, empty, load);
-        let logs = StoppedLogs::open(dir)?.filter(|_| log.history.is_some());
-        let member = logs.map_or(Ok(None), read)?;
-        let is_of_log = |it: &StoppedMember<S>| it.history.id().map(HistoryId::get) == log.history;
-        let mut member = member
-            .filter(is_of_log)
-            .ok_or_else(|| refused("no copy of this log: use another host"))?;
-        if member.position < member.last.0 {
-            let missing = member.position.next();
-            let gap = format!("entry {missing} is missing, so the later entries are left out");
-            member.damage.get_or_insert(gap);
-        }
+        let read = |logs| read_copy(&logs, id, log, empty, load);
+        let member = StoppedLogs::open(dir)?.map_or(Ok(None), read)?;
+        let member = member.ok_or_else(|| refused("no copy of this log: use another host"))?;
         if let Some(damage) = &member.damage {
             tracing::warn!(log = ?name, "the backup may be incomplete: {damage}");
         }
-        write_machine(member.state.machine(), &log.kind, member.position, path)?;
+        let mut head = head_of::<S>(&log.kind, member.position);
+        head.log = label(&catalog, name);
+        write_machine(member.state.machine(), &head, path)?;
         Ok(member)
     }
 }
 
-fn write_machine<S: StateMachine>(
-    machine: &S,
-    kind: &str,
-    position: Position,
-    path: PathBuf,
-) -> Result<(), ClusterError> {
-    let pieces = Pieces::new(Box::new(machine.snapshot()), S::NEEDS_ITS_CHUNKS);
-    let mut pieces = pieces.map_err(ClientError::from)?;
-    let backup = BackupFile {
+/// Reads the copy of a log on a stopped host. `None` if that has none of the log's history.
+pub(super) fn read_copy<S: StateMachine>(
+    logs: &StoppedLogs,
+    id: LogId,
+    log: &Log,
+    empty: impl FnOnce() -> S,
+    load: &Restore<S>,
+) -> Result<Option<StoppedMember<S>>, StartError> {
+    let Some(history) = log.history.map(HistoryId::new) else {
+        return Ok(None);
+    };
+    let copy = Typed::name(CopyId::new(id, log.birth));
+    let config = SwitchableConfig::for_reading(log.opening_policy(), &log.founders);
+    let member = logs.read_with::<SwitchableLog, S>(&copy, config, empty, load)?;
+    let Some(mut member) = member.filter(|member| member.history.id() == Some(history)) else {
+        return Ok(None);
+    };
+    if member.position < member.last.0 {
+        let missing = member.position.next();
+        let gap = format!("entry {missing} is missing, so the later entries are left out");
+        member.damage.get_or_insert(gap);
+    }
+    Ok(Some(member))
+}
+
+/// Returns the name for a backup's head, once all hosts can read such a head. They have learned
+/// that together with version 3 of the catalog.
+fn label(catalog: &Catalog, name: &str) -> Option<String> {
+    (catalog.version_in_use() >= 3).then(|| name.to_owned())
+}
+
+fn head_of<S: StateMachine>(kind: &str, position: Position) -> BackupFile {
+    BackupFile {
         kind: kind.to_owned(),
         position,
         has_lengths: S::NEEDS_ITS_CHUNKS,
-    };
+        log: None,
+    }
+}
+
+pub(super) fn write_machine<S: StateMachine>(
+    machine: &S,
+    backup: &BackupFile,
+    path: PathBuf,
+) -> Result<(), ClusterError> {
+    let pieces = Pieces::new(Box::new(machine.snapshot()), backup.has_lengths);
+    let mut pieces = pieces.map_err(ClientError::from)?;
     let written = backup.begin(&path).and_then(|mut file| {
         pieces.try_for_each(|piece| file.append(&piece))?;
         file.finish(|| true)
@@ -248,15 +279,10 @@ fn restorer<S: StateMachine>(
 /// Writes the pieces of a download to a file as they arrive.
 async fn write(
     mut download: Download,
-    kind: String,
+    backup: BackupFile,
     path: &Path,
     caller: Weak<()>,
 ) -> Result<Position, ClusterError> {
-    let backup = BackupFile {
-        kind,
-        position: download.position,
-        has_lengths: download.has_lengths,
-    };
     let (pieces, mut arrived) = mpsc::channel::<Option<Bytes>>(2);
     let to = path.to_owned();
     let written = spawn_blocking_future(async move {

@@ -41,6 +41,8 @@ pub struct ClusterConfig {
     /// Settings with which this host calls the others.
     pub(super) client: ClientConfig,
     listen_on: Option<IpAddr>,
+    #[cfg(feature = "archive")]
+    pub(super) archive: Option<super::archive::Archive>,
 }
 
 impl ClusterConfig {
@@ -72,6 +74,8 @@ impl ClusterConfig {
             port: PortConfig::default(),
             client: ClusterClient::config::<String>([]),
             listen_on: None,
+            #[cfg(feature = "archive")]
+            archive: None,
         }
     }
 
@@ -124,6 +128,14 @@ impl ClusterConfig {
     /// once more, and to stop it with `shutdown`.
     pub fn accept_build(mut self, build: impl Into<String>) -> Self {
         self.accepted_builds.push(build.into());
+        self
+    }
+
+    /// Uploads all logs to an archive while they run, apart from those in memory. Set the same one on
+    /// all hosts. Default: none.
+    #[cfg(feature = "archive")]
+    pub fn archive(mut self, archive: super::archive::Archive) -> Self {
+        self.archive = Some(archive);
         self
     }
 
@@ -321,6 +333,10 @@ impl ClusterConfig {
     fn check(&self) -> Result<(), String> {
         let Settings { record, seeds, .. } = &self.settings;
         record.check()?;
+        #[cfg(feature = "archive")]
+        self.archive
+            .iter()
+            .try_for_each(super::archive::Archive::check)?;
         if !(1..=Catalog::COPIES_MAX).contains(&seeds.len()) || seeds.contains_key(&NodeId::ZERO) {
             return Err(format!(
                 "name 1 to {} seeds, with ids from 1 on",

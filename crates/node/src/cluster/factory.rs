@@ -58,6 +58,13 @@ impl Constructors {
         matches!(self, Self::OnDisk { .. })
     }
 
+    pub(super) fn build(&self) -> Option<String> {
+        match self {
+            Self::OnDisk { build, .. } => build(),
+            Self::InMemory { .. } => None,
+        }
+    }
+
     /// Returns the factory for the log with this name. Machines on disk get folders below `root`.
     pub(super) fn factory(
         &self,
@@ -65,10 +72,7 @@ impl Constructors {
         root: PathBuf,
         accepted_builds: &[String],
     ) -> Factory {
-        let build = match self {
-            Self::OnDisk { build, .. } => build(),
-            Self::InMemory { .. } => None,
-        };
+        let build = self.build();
         Factory {
             builds: build.map(|build| Arc::new(Builds::new(&root, build, accepted_builds))),
             constructors: self.clone(),

@@ -10,7 +10,6 @@ use tokio::time::{sleep, timeout};
 use super::machine::AnyMachine;
 use super::view::{READ_TIMEOUT, RETRY_AFTER, View};
 use super::{Cluster, ClusterError};
-use crate::embedded::copy::touch;
 use crate::runtime::tasks::spawn;
 use crate::{Leadership, Node};
 
@@ -75,7 +74,7 @@ impl Fence {
             return Some(fence);
         }
         // An entry of this epoch lies behind all that former leaders have committed.
-        touch(&self.node).await.ok()?;
+        self.node.touch().await.ok()?;
         // The status follows the answer, at the end of that iteration of the event loop.
         self.node.inspect(|_, _| ()).await.ok()?;
         let status = self.node.copy_status();

@@ -6,6 +6,8 @@
 //! All logs run the one state machine of `machine.rs`. Public methods are thin shells around
 //! functions that return a [`Pending`], because an `async fn` is compiled again in each program.
 
+#[cfg(feature = "archive")]
+pub mod archive;
 mod backup;
 mod builds;
 mod config;
@@ -28,7 +30,7 @@ mod view;
 use std::fmt;
 use std::sync::Arc;
 
-use quorate_cluster::{Catalog, CopyId, Health, HostRecord, ServiceTracker};
+use quorate_cluster::{Catalog, CopyId, Health, HostRecord, ServiceTracker, Settings};
 use quorate_core::NodeId;
 use quorate_transport::{ClientListener, Faults, Transport};
 use tokio::sync::watch;
@@ -89,6 +91,8 @@ struct Handle {
     certificates: http::Certificates,
     transport: Transport,
     readiness: Readiness,
+    #[cfg(feature = "archive")]
+    archiver: Option<Arc<archive::Archiver>>,
     driver: Asker<Typed>,
     /// A change or its drop ends the host.
     stop: watch::Sender<()>,
@@ -119,11 +123,13 @@ impl Cluster {
         let listener = config.bind().await?;
         let timeouts = config.client.timeouts;
         let network = config.host.node.network.clone();
+        let (view, views) = watch::channel(View::default());
+        #[cfg(feature = "archive")]
+        let archiver = archive::Archiver::of(&config, &views);
         let host = Host::start(config.host).await?;
         config::on_listening(&mut config.settings, host.address());
         let (id, record) = (config.settings.id, config.settings.record.clone());
         let kinds = Arc::new(config.kinds);
-        let (view, views) = watch::channel(View::default());
         let program = Typed {
             kinds: Arc::clone(&kinds),
             accepted_builds: config.accepted_builds.into(),
@@ -134,18 +140,10 @@ impl Cluster {
             timeouts,
             view,
             service: ServiceTracker::new(id),
+            #[cfg(feature = "archive")]
+            archiver: archiver.clone(),
         };
-        let driver = async {
-            prepare(&host).await?;
-            Driver::new(host.clone(), config.settings, program).await
-        };
-        let driver = match driver.await {
-            Ok(driver) => driver,
-            Err(error) => {
-                host.stop().await;
-                return Err(error.into());
-            }
-        };
+        let driver = start_driver(&host, config.settings, program).await?;
         let front = Arc::new(Front {
             id,
             view: views,
@@ -168,6 +166,8 @@ impl Cluster {
             )),
             transport: driver.transport(),
             readiness: Readiness::default(),
+            #[cfg(feature = "archive")]
+            archiver: archiver.clone(),
             driver: driver.asker(),
             stop,
             ended,
@@ -178,6 +178,10 @@ impl Cluster {
         spawn(async move {
             let reason = running.await;
             host.stop().await;
+            #[cfg(feature = "archive")]
+            if let Some(archiver) = archiver {
+                archiver.stop().await;
+            }
             let reason = reason.unwrap_or(ClusterEnd::Failed(StopReason::Aborted));
             end.send_replace(Some(reason));
         });
@@ -274,6 +278,7 @@ impl Cluster {
     }
 
     /// Stops this host, which stays in the cluster. It passes its leads on first, for at most 5 s.
+    /// With an archive, its last uploads get another 5 s.
     ///
     /// Afterwards another process may use the directory and the ports. Clients that it has returned
     /// go on through the other hosts.
@@ -286,6 +291,10 @@ impl Cluster {
     }
 
     fn view(&self) -> Pending<'_, Arc<Health>> {
+        #[cfg(feature = "archive")]
+        if self.0.archiver.is_some() {
+            return Box::pin(self.ask(|driver| archive::health_of(driver.keeper())));
+        }
         Box::pin(self.ask(|driver| driver.keeper().view()))
     }
 
@@ -296,6 +305,22 @@ impl Cluster {
     ) -> Result<T, ClusterError> {
         self.0.driver.ask(look).await.ok_or(ClusterError::Stopped)
     }
+}
+
+/// Returns the driver of a host, or else stops that host.
+async fn start_driver(
+    host: &Host,
+    settings: Settings,
+    program: Typed,
+) -> Result<Driver<Typed>, HostError> {
+    let driver = match prepare(host).await {
+        Ok(()) => Driver::new(host.clone(), settings, program).await,
+        Err(error) => Err(error),
+    };
+    if driver.is_err() {
+        host.stop().await;
+    }
+    driver
 }
 
 /// Answers clients on their port, and other hosts on the port for hosts.
@@ -315,6 +340,10 @@ async fn run(
     mut stopping: watch::Receiver<()>,
 ) -> ClusterEnd {
     let asker = driver.asker();
+    #[cfg(feature = "archive")]
+    if let Some(archiver) = &driver.program.archiver {
+        archiver.connect(asker.clone());
+    }
     let stopped = async move {
         let _ = stopping.changed().await;
         asker.pass_leads().await;

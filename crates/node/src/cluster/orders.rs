@@ -19,7 +19,8 @@ use crate::ClusterMachine;
 const SHOWN_WITHIN: Duration = Duration::from_secs(5);
 
 impl Cluster {
-    /// Drops a log. Its hosts delete their copies, and the name is free at once.
+    /// Drops a log. Its hosts delete their copies, and the name is free at once. With an archive, it
+    /// first waits up to 5 s for the last upload.
     ///
     /// Returns once the hosts that are heard serve it no more. Others do so when they return.
     ///
@@ -30,8 +31,10 @@ impl Cluster {
     /// # Cancel safety
     /// A cancelled call may still be carried out. Look at the health before you repeat it.
     pub async fn drop(&self, name: &str) -> Result<(), ClusterError> {
-        self.order(vec![Order::Drop(self.find(name).await?.0)])
-            .await?;
+        let (id, _) = self.find(name).await?;
+        #[cfg(feature = "archive")]
+        self.archive_before_drop(name).await;
+        self.order(vec![Order::Drop(id)]).await?;
         self.until_drops_are_known().await
     }
 

@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_cluster::{CopyId, Log, LogId, LogSpec, Order};
-use quorate_core::{Life, Position, Restored, StateMachine};
+use quorate_core::{Life, NodeId, Policy, Position, Restored, StateMachine};
 use quorate_switch::{SwitchableConfig, SwitchableLog};
 
+use super::factory::Factory;
 use super::kind::{Kind, MachineType};
-use super::machine::AnyMachine;
+use super::machine::{AnyMachine, Chunks};
 use super::typed::Typed;
 use super::{Cluster, ClusterError, Pending};
 use crate::embedded::files::{BackupFile, invalid};
@@ -22,10 +23,10 @@ use crate::runtime::tasks::{spawn, spawn_blocking};
 use crate::{Client, ClusterMachine, StartError, create_from_state};
 
 /// Folder in which the first copy of a restored log is made.
-const RESTORING: &str = "restoring";
+pub(super) const RESTORING: &str = "restoring";
 /// Number of log indexes that a replacing log leaves out. The former log takes writes until the
 /// restore ends, and would need 19 hours for these at a million a second.
-const SKIPPED: u64 = 1 << 36;
+pub(super) const SKIPPED: u64 = 1 << 36;
 
 /// Deletes what an earlier process has left of its restores. Blocks.
 pub(super) fn clear(dir: &Path) {
@@ -33,28 +34,75 @@ pub(super) fn clear(dir: &Path) {
     let _ = files::remove_directory(&dir.join(RESTORING));
 }
 
+/// State with which a log begins.
+pub(super) enum Origin {
+    Backup(PathBuf),
+    #[cfg(feature = "archive")]
+    State(Position, Box<Restored<AnyMachine>>),
+}
+
 /// Arguments of a restore.
-struct Restore {
-    name: String,
-    machine: MachineType,
-    spec: LogSpec,
-    path: PathBuf,
+pub(super) struct Restore {
+    pub(super) name: String,
+    pub(super) kind: String,
+    pub(super) spec: LogSpec,
+    pub(super) origin: Origin,
+    /// Further policies by which [`Cluster::create`] is to find the log.
+    pub(super) former_policies: Vec<Policy>,
     /// The log that it replaces.
-    former: Option<LogId>,
-    /// Highest index that this log is known to have used.
-    used: Option<Position>,
+    pub(super) former: Option<LogId>,
+    /// Highest index that its name is known to have used.
+    pub(super) used: Option<Position>,
 }
 
 impl Restore {
-    fn of<S: 'static>(name: &str, spec: LogSpec, path: PathBuf) -> Self {
-        Self {
+    fn of<S: 'static>(
+        cluster: &Cluster,
+        name: &str,
+        spec: LogSpec,
+        path: PathBuf,
+    ) -> Result<Self, ClusterError> {
+        Ok(Self {
             name: name.to_owned(),
-            machine: MachineType::of::<S>(),
+            kind: cluster.0.front.kinds.names_of(MachineType::of::<S>())?[0].to_owned(),
             spec,
-            path,
+            origin: Origin::Backup(path),
+            former_policies: Vec::new(),
             former: None,
             used: None,
-        }
+        })
+    }
+
+    /// Makes the files of the founder `own` in `dir`. Returns the version of its state. Blocks.
+    fn make_files(self, kind: &Kind, own: NodeId, dir: &Path) -> Result<u16, ClusterError> {
+        let (position, state) = match self.origin {
+            Origin::Backup(ref path) => {
+                let folders = dir.parent().unwrap_or(dir).to_owned();
+                let factory = kind.constructors.factory(self.name.clone(), folders, &[]);
+                let read = BackupFile::read_chunks(path, &self.kind, |chunks| {
+                    load(kind, &factory, chunks)
+                });
+                let path = path.clone();
+                let (head, machine) =
+                    read.map_err(|source| ClusterError::Backup { path, source })?;
+                if let Some(other) = head
+                    .log
+                    .filter(|log| self.former.is_some() && *log != self.name)
+                {
+                    tracing::warn!(log = ?self.name, ?other, "replacing a log with the backup of another");
+                }
+                (head.position, Restored::empty(machine))
+            }
+            #[cfg(feature = "archive")]
+            Origin::State(position, state) => (position, *state),
+        };
+        let version = state.machine().version_in_use();
+        let position = self
+            .used
+            .map_or(position, |used| used.max(position).plus(SKIPPED));
+        let config = SwitchableConfig::new(self.spec.policy(), &[own], own, Life(1));
+        create_from_state::<SwitchableLog, _>(dir, (CLUSTER, own), &config, (position, state))?;
+        Ok(version)
     }
 
     /// Returns the name of the new log until it serves.
@@ -87,7 +135,7 @@ impl Cluster {
         spec: LogSpec,
         path: impl Into<PathBuf>,
     ) -> Result<Client<S>, ClusterError> {
-        self.restore_log(Restore::of::<S>(name, spec, path.into()))
+        self.restore_log(Restore::of::<S>(self, name, spec, path.into())?)
             .await
             .map(Client::of)
     }
@@ -95,7 +143,8 @@ impl Cluster {
     /// [Restores](Self::restore) a backup in place of the log that has this name now, if one has.
     /// **All that was written to that log since the backup is lost.**
     ///
-    /// The new log begins far above the indexes of the former, so no id or fence repeats.
+    /// The new log begins far above the indexes of the former, so no id or fence repeats. If the
+    /// backup is that of another log, the log output has a warning.
     ///
     /// The former log needs no quorum. If it has one, it serves until the new copies are live. One
     /// entry of the catalog then drops it and gives the new log its name, so no [`Self::create`]
@@ -118,29 +167,27 @@ impl Cluster {
         spec: LogSpec,
         path: impl Into<PathBuf>,
     ) -> Result<Client<S>, ClusterError> {
-        self.replace_log(Restore::of::<S>(name, spec, path.into()))
+        self.replace_log(Restore::of::<S>(self, name, spec, path.into())?)
             .await
             .map(Client::of)
     }
 
-    fn replace_log(&self, mut restore: Restore) -> Pending<'_, Arc<Members>> {
+    pub(super) fn replace_log(&self, mut restore: Restore) -> Pending<'_, Arc<Members>> {
         Box::pin(async move {
             let Some((former, log)) = self.look_up(&restore.name, self.deadline()).await? else {
                 return self.restore_log(restore).await;
             };
-            self.0
-                .front
-                .kinds
-                .check(&log.name, &log.kind, restore.machine)?;
+            let kinds = &self.0.front.kinds;
+            kinds.check(&log.name, &log.kind, kinds.0[&restore.kind].machine)?;
             self.until_upgraded().await?;
             self.check_replaceable(&log)
                 .await
                 .map_err(ClusterError::Refused)?;
             restore.former = Some(former);
-            restore.used = Some(
-                self.ask(move |driver| driver.keeper().highest_index(former))
-                    .await?,
-            );
+            let used = self
+                .ask(move |driver| driver.keeper().highest_index(former))
+                .await?;
+            restore.used = restore.used.max(Some(used));
             let client = self.restore_log(restore).await?;
             // After a timeout, callers might try again, and discard the writes to the new log.
             self.until_drops_are_known()
@@ -156,7 +203,7 @@ impl Cluster {
         self.catalog().check_replaceable(log, is_heard)
     }
 
-    fn restore_log(&self, restore: Restore) -> Pending<'_, Arc<Members>> {
+    pub(super) fn restore_log(&self, restore: Restore) -> Pending<'_, Arc<Members>> {
         Box::pin(self.import_and_wait(restore))
     }
 
@@ -200,34 +247,40 @@ impl Cluster {
         })
     }
 
+    /// Lets the catalog remember policies of a log. All orders are one entry, so none takes effect.
+    pub(super) async fn add_former_policies(
+        &self,
+        log: LogId,
+        mut policies: Vec<Policy>,
+        present: Policy,
+    ) -> Result<(), ClusterError> {
+        if policies.iter().any(|policy| *policy != present) {
+            self.until_upgraded().await?;
+            policies.push(present);
+            let orders = policies
+                .into_iter()
+                .map(|policy| Order::SetPolicy(log, policy));
+            self.order(orders.collect()).await?;
+        }
+        Ok(())
+    }
+
     /// Makes the files of a founder in `dir`, creates the log, and gives this host those files.
     async fn import(&self, restore: Restore, dir: &Path) -> Result<LogId, ClusterError> {
         self.check_read_copies(&restore.spec).await?;
         let name = restore.first_name();
         let kinds = Arc::clone(&self.0.front.kinds);
-        let kind = kinds.names_of(restore.machine)?[0].to_owned();
+        let kind = restore.kind.clone();
+        let spec = restore.spec.clone();
+        let former = restore.former;
+        let former_policies = restore.former_policies.clone();
         let own = self.id();
         let to = dir.to_owned();
-        let folders = self.0.host.dir().join(RESTORING);
         let made = spawn_blocking(move || {
-            let state = read(&restore, &kind, &kinds.0[&kind], folders);
-            let Restore {
-                path,
-                spec,
-                former,
-                used,
-                ..
-            } = restore;
-            let (position, machine) =
-                state.map_err(|source| ClusterError::Backup { path, source })?;
-            let version = machine.version_in_use();
-            let position = used.map_or(position, |used| used.max(position).plus(SKIPPED));
-            let state = (position, Restored::empty(machine));
-            let config = SwitchableConfig::new(spec.policy(), &[own], own, Life(1));
-            create_from_state::<SwitchableLog, _>(&to, (CLUSTER, own), &config, state)?;
-            Ok::<_, ClusterError>((kind, spec, former, version))
+            let kind = &kinds.0[&restore.kind];
+            restore.make_files(kind, own, &to)
         });
-        let (kind, spec, former, version) = made
+        let version = made
             .await
             .map_err(|error| StartError::Panicked(error.to_string()))??;
         self.until_readable(&kind, version).await?;
@@ -256,6 +309,8 @@ impl Cluster {
         };
         let imported = async {
             let id = CopyId::new(LogId::new(self.order(vec![create]).await?), 0);
+            self.add_former_policies(id.log, former_policies, spec.policy())
+                .await?;
             self.add_read_copies(id.log, &spec).await?;
             self.0.host.import(&Typed::name(id), dir).await?;
             Ok::<_, ClusterError>(id)
@@ -273,29 +328,18 @@ impl Cluster {
     }
 }
 
-/// Builds the state in a backup, which must be of the kind `wanted`. A machine on disk gets a
-/// folder below `folders`.
-fn read(
-    restore: &Restore,
-    wanted: &str,
-    kind: &Kind,
-    folders: PathBuf,
-) -> io::Result<(Position, AnyMachine)> {
+/// Builds the state in a backup.
+pub(super) fn load(kind: &Kind, factory: &Factory, chunks: Chunks<'_>) -> io::Result<AnyMachine> {
     let undecodable = |why| invalid(format!("this program cannot decode its state: {why}"));
-    BackupFile::read_chunks(&restore.path, wanted, |chunks| {
-        let mut chunks = chunks.peekable();
-        if !(kind.codec)().needs_its_chunks && is_later_state(chunks.peek(), kind.version) {
-            return Err(undecodable("a later version has written it"));
-        }
-        let factory = kind
-            .constructors
-            .factory(restore.name.clone(), folders, &[]);
-        let state = factory
-            .restore(&mut chunks)
-            .map_err(|why| undecodable(why.0))?;
-        match chunks.next() {
-            None => Ok(state),
-            Some(_) => Err(undecodable("the file does not end where the state does")),
-        }
-    })
+    let mut chunks = chunks.peekable();
+    if !(kind.codec)().needs_its_chunks && is_later_state(chunks.peek(), kind.version) {
+        return Err(undecodable("a later version has written it"));
+    }
+    let state = factory
+        .restore(&mut chunks)
+        .map_err(|why| undecodable(why.0))?;
+    match chunks.next() {
+        None => Ok(state),
+        Some(_) => Err(undecodable("the file does not end where the state does")),
+    }
 }

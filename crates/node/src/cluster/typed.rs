@@ -55,6 +55,8 @@ pub(super) struct Typed {
     pub(super) timeouts: SessionConfig,
     pub(super) view: watch::Sender<View>,
     pub(super) service: ServiceTracker,
+    #[cfg(feature = "archive")]
+    pub(super) archiver: Option<Arc<super::archive::Archiver>>,
 }
 
 /// Returns the log of the catalog, and the logs whose copies on this host may serve.
@@ -122,6 +124,8 @@ impl Program for Typed {
         let timeouts = self.timeouts;
         let threads = Arc::clone(&self.view_threads);
         let accepted = Arc::clone(&self.accepted_builds);
+        #[cfg(feature = "archive")]
+        let archiver = self.archiver.clone();
         Box::pin(async move {
             let kind = kinds.0.get(&opening.kind);
             let constructors = match kind {
@@ -154,6 +158,10 @@ impl Program for Typed {
             };
             let log = log.draws_sessions(opening.draws_sessions);
             let node = open_copy(&host, &Self::name(id), log, opening.founds).await?;
+            #[cfg(feature = "archive")]
+            if let Some(archiver) = archiver {
+                archiver.follow(id, &node, opening.policy, constructors.build());
+            }
             let receiver = match kind {
                 Some(kind) => Receiver::Clients {
                     calls: Arc::new(Calls::new(node.clone(), (kind.codec)(), &threads)),
@@ -170,7 +178,15 @@ impl Program for Typed {
         })
     }
 
-    fn describe(copy: &Receiver, state: &mut LogState) {
+    #[cfg_attr(
+        not(feature = "archive"),
+        allow(unused_variables, reason = "for the archive")
+    )]
+    fn describe(&self, id: CopyId, copy: &Receiver, state: &mut LogState) {
+        #[cfg(feature = "archive")]
+        if let Some(archiver) = &self.archiver {
+            state.copy.archive = Some(archiver.status(id).into());
+        }
         let Receiver::Clients { factory, kind, .. } = copy else {
             return;
         };
@@ -186,6 +202,16 @@ impl Program for Typed {
             let bytes = folders.bytes(state.applied);
             state.snapshot_bytes = state.snapshot_bytes.max(bytes);
             state.copy.bytes = state.copy.bytes.max(bytes);
+        }
+    }
+
+    /// The only message asks for the upload of a log up to an index.
+    #[cfg(feature = "archive")]
+    fn on_message(&mut self, _: NodeId, message: &[u8]) {
+        if let (Some(archiver), Some((log, upto))) =
+            (&self.archiver, quorate_core::decode_command(message))
+        {
+            archiver.hasten(log, upto);
         }
     }
 

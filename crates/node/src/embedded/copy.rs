@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_cluster::{LogState, Peer, Task};
-use quorate_core::{Encoding, ReadLevel, RequestError, SessionId, StateMachine};
+use quorate_core::{Encoding, ReadLevel, StateMachine};
 use quorate_host::engine::Request as Call;
 
 use super::folders;
@@ -68,7 +68,7 @@ impl<S: StateMachine> AnyNode for Node<S> {
                 Task::Reconfigure(change) => drop(self.reconfigure(change).await),
                 Task::Transfer(to) => drop(self.transfer(Some(to)).await),
                 Task::Promote => drop(self.promote(None, false).await),
-                Task::Touch => drop(touch(self).await),
+                Task::Touch => drop(self.touch().await),
                 Task::Switch(version) => switch(self, version).await,
                 Task::SetMode(mode) => {
                     let run = self.handle.run();
@@ -97,7 +97,7 @@ impl<S: StateMachine> AnyNode for Node<S> {
         Box::pin(async {
             for _ in 0..2 {
                 // Without a further entry, the last snapshot would count as the new one.
-                touch(self).await.map_err(|error| error.to_string())?;
+                self.touch().await.map_err(|error| error.to_string())?;
                 self.snapshot().await.map_err(|error| error.to_string())?;
             }
             Ok(())
@@ -106,14 +106,6 @@ impl<S: StateMachine> AnyNode for Node<S> {
 
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.stop())
-    }
-}
-
-/// Commits and applies an entry without effect: it closes a session that does not exist.
-pub(crate) async fn touch<S: StateMachine>(node: &Node<S>) -> Result<(), RequestError> {
-    match node.close_session(SessionId::ZERO).await {
-        Err(RequestError::Session(_)) => Ok(()),
-        outcome => outcome,
     }
 }
 

@@ -334,7 +334,7 @@ impl<P: Program> Driver<P> {
             copy.is_open = !open.node.has_ended();
             let mut state = open.node.state();
             state.peers = peers.remove(id).unwrap_or_default();
-            P::describe(&open.own, &mut state);
+            self.program.describe(*id, &open.own, &mut state);
             // Nothing is left of a copy in memory that has ended.
             copy.log = Some(state).filter(|_| copy.is_open || copy.is_stored);
             copy.failure = open.node.problem();

@@ -22,6 +22,8 @@ const CATALOG: &str = "catalog";
 const VERSION: u8 = 1;
 /// Version of a backup whose chunks follow their lengths.
 const WITH_LENGTHS: u8 = 2;
+/// Version of a backup that names its log, and says which form its chunks have.
+const WITH_NAME: u8 = 3;
 /// Largest head of a backup, in bytes.
 const HEAD_BYTES_MAX: u64 = 1024;
 
@@ -164,7 +166,7 @@ pub(crate) fn invalid(why: impl Into<String>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, why.into())
 }
 
-fn read_up_to(reader: &mut impl Read, bytes_max: u64) -> io::Result<Bytes> {
+pub(crate) fn read_up_to(reader: &mut impl Read, bytes_max: u64) -> io::Result<Bytes> {
     let mut bytes = Vec::with_capacity(bytes_max as usize);
     reader.take(bytes_max).read_to_end(&mut bytes)?;
     Ok(bytes.into())
@@ -198,11 +200,17 @@ pub(crate) struct BackupFile {
     pub(crate) kind: String,
     pub(crate) position: Position,
     pub(crate) has_lengths: bool,
+    /// Name of the log. `None` if an older program may have to read the file.
+    pub(crate) log: Option<String>,
 }
 
 impl BackupFile {
     /// Begins the file that will replace the one at `path`.
     pub(crate) fn begin(&self, path: &Path) -> io::Result<Replacement> {
+        if let Some(log) = &self.log {
+            let head = (WITH_NAME, &self.kind, self.position, self.has_lengths, log);
+            return BACKUP.begin(path, &head);
+        }
         let version = if self.has_lengths {
             WITH_LENGTHS
         } else {
@@ -211,12 +219,12 @@ impl BackupFile {
         BACKUP.begin(path, &(version, &self.kind, self.position))
     }
 
-    /// Passes the snapshot in a backup of this kind to `read`. Returns its last log index, too.
+    /// Passes the snapshot in a backup of this kind to `read`. Returns its head, too.
     pub(crate) fn read_chunks<T>(
         path: &Path,
         kind: &str,
         read: impl FnOnce(Chunks<'_>) -> io::Result<T>,
-    ) -> io::Result<(Position, T)> {
+    ) -> io::Result<(Self, T)> {
         let (backup, body) = Self::read(path)?;
         if backup.kind != kind {
             return Err(invalid(format!(
@@ -229,7 +237,29 @@ impl BackupFile {
         let read = read(&mut chunks_of(pieces, backup.has_lengths));
         // To the reader, a failed read looks like the end.
         failure.map_or(Ok(()), Err)?;
-        Ok((backup.position, read?))
+        Ok((backup, read?))
+    }
+
+    fn decode(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        let ((version, kind, position), mut rest) = postcard::take_from_bytes(bytes).ok()?;
+        let mut head = Self {
+            kind,
+            position,
+            has_lengths: false,
+            log: None,
+        };
+        match version {
+            VERSION => {}
+            WITH_LENGTHS => head.has_lengths = true,
+            WITH_NAME => {
+                let ((has_lengths, log), body) = postcard::take_from_bytes(rest).ok()?;
+                head.has_lengths = has_lengths;
+                head.log = Some(log);
+                rest = body;
+            }
+            _ => return None,
+        }
+        Some((head, rest))
     }
 
     /// Checks a file, and returns its head and its body.
@@ -238,18 +268,9 @@ impl BackupFile {
     ) -> io::Result<(Self, impl Iterator<Item = io::Result<Bytes>> + use<>)> {
         let mut reader = BACKUP.open(path)?;
         let first = read_up_to(&mut reader, HEAD_BYTES_MAX)?;
-        let Ok(((version @ (VERSION | WITH_LENGTHS), kind, position), rest)) =
-            postcard::take_from_bytes(&first)
-        else {
-            return Err(invalid(LATER));
-        };
+        let (head, rest) = Self::decode(&first).ok_or_else(|| invalid(LATER))?;
         let later = std::iter::repeat_with(move || read_up_to(&mut reader, PIECE_BYTES as u64));
         let body = std::iter::once(Ok(first.slice_ref(rest))).chain(later);
-        let head = Self {
-            kind,
-            position,
-            has_lengths: version == WITH_LENGTHS,
-        };
         Ok((
             head,
             body.take_while(|piece| !piece.as_ref().is_ok_and(Bytes::is_empty)),
@@ -290,11 +311,26 @@ mod tests {
         Ok(())
     }
 
+    #[test]
+    fn backup_with_the_name_of_its_log_has_these_bytes() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let path = dir.path().join("backup");
+        let named = BackupFile {
+            log: Some("c".into()),
+            ..head(true)
+        };
+        named.begin(&path)?.finish(|| true)?;
+        assert!(std::fs::read(&path)?.starts_with(b"QRTLOGBK\x03\x02ab\x07\x01\x01c"));
+        assert_eq!(BackupFile::read(&path)?.0, named);
+        Ok(())
+    }
+
     fn head(has_lengths: bool) -> BackupFile {
         BackupFile {
             kind: "ab".into(),
             position: Position(7),
             has_lengths,
+            log: None,
         }
     }
 

@@ -46,7 +46,7 @@ pub trait Program: Sized + Send + 'static {
     ) -> BoxFuture<'static, Result<OpenCopy<Self::Copy>, HostError>>;
 
     /// Completes the state of a copy.
-    fn describe(_copy: &Self::Copy, _state: &mut LogState) {}
+    fn describe(&self, _id: CopyId, _copy: &Self::Copy, _state: &mut LogState) {}
 
     /// Takes a message that another host has sent with [`Driver::broadcast`].
     fn on_message(&mut self, _from: NodeId, _message: &[u8]) {}

@@ -21,6 +21,8 @@ pub(crate) mod members;
 pub(crate) mod memory_room;
 pub(crate) mod node;
 mod numbers;
+#[cfg(feature = "archive")]
+pub(crate) mod observer;
 pub(crate) mod orders;
 pub(crate) mod outputs;
 pub(crate) mod parts;

@@ -317,6 +317,14 @@ impl<S: StateMachine> Node<S> {
         }
     }
 
+    /// Commits and applies an entry without effect: it closes a session that does not exist.
+    pub(crate) async fn touch(&self) -> Result<(), RequestError> {
+        match self.close_session(SessionId::ZERO).await {
+            Err(RequestError::Session(_)) => Ok(()),
+            outcome => outcome,
+        }
+    }
+
     /// Runs `query` on this member's state, with the consistency that `call` asks for.
     ///
     /// `call` is a [`ReadLevel`](quorate_core::ReadLevel), or a [`ReadOptions`] with a position that the state must

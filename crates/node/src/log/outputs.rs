@@ -27,6 +27,8 @@ pub(crate) struct Outputs<S: StateMachine> {
     waiting: PendingRequests<Waiter<S>>,
     /// Requests for a copy of the state.
     backups: Vec<oneshot::Sender<Option<Backup<S::Snapshot>>>>,
+    #[cfg(feature = "archive")]
+    observers: Vec<crate::log::observer::Observer<S>>,
 }
 
 impl<S: StateMachine> Outputs<S> {
@@ -41,12 +43,17 @@ impl<S: StateMachine> Outputs<S> {
             io,
             waiting: PendingRequests::new(),
             backups: Vec::new(),
+            #[cfg(feature = "archive")]
+            observers: Vec::new(),
         }
     }
 
     /// Copies the state for those who asked for it, unless it has to be saved first.
     pub(crate) fn after_turn<L: ReplicatedLog>(&mut self, replica: &Replica<L, S>) {
         self.snapshots.resume();
+        #[cfg(feature = "archive")]
+        self.observers
+            .retain_mut(|observer| observer(replica, &self.store));
         if replica.is_saving() {
             return;
         }
@@ -137,6 +144,8 @@ impl<S: StateMachine> Outputs<S> {
                     tell(answer, writer.thread().mark_beside_logs());
                 }
             }
+            #[cfg(feature = "archive")]
+            Request::Observe(observer) => self.observers.push(observer),
             _ => unreachable!("the others are calls"),
         }
     }

@@ -136,6 +136,8 @@ pub(crate) enum Request<S: StateMachine> {
         outcome: Outcome<SnapshotMeta>,
     },
     Order(Order),
+    #[cfg(feature = "archive")]
+    Observe(crate::log::observer::Observer<S>),
     /// Request of a keeper that has no answer.
     #[cfg_attr(not(feature = "embedded"), allow(dead_code, reason = "for the keeper"))]
     Tell(quorate_host::engine::Request),
@@ -152,6 +154,8 @@ impl<S: StateMachine> Request<S> {
                 Self::Write { command, .. } => command.len(),
                 Self::Read { query, .. } => size_of_val(&**query),
                 Self::Inspect { look } => size_of_val(&**look),
+                #[cfg(feature = "archive")]
+                Self::Observe(_) => 0,
                 Self::Open { .. }
                 | Self::Close { .. }
                 | Self::Switch { .. }
@@ -177,6 +181,8 @@ impl<S: StateMachine> Request<S> {
             Self::Open { answer, .. } => fail(answer, failure),
             Self::Close { answer, .. } | Self::Switch { answer } => fail(answer, failure),
             Self::Read { query, .. } => query(Err(failure)),
+            #[cfg(feature = "archive")]
+            Self::Observe(_) => {}
             // The dropped sender tells the client.
             Self::Inspect { .. }
             | Self::Feed { .. }

@@ -116,6 +116,13 @@ impl<S: StateMachine> Calls<S> {
                 node.close_session(session).await?;
                 Ok((0, Bytes::new()))
             }
+            Call::Touch => {
+                node.touch().await?;
+                Ok((
+                    node.inspect(|_, applied| applied.get()).await?,
+                    Bytes::new(),
+                ))
+            }
             Call::Apply { .. } => unreachable!("`call` takes commands"),
             Call::Read { level, after } => self.read(level.after(after), body).await,
             Call::WhyHalted => {

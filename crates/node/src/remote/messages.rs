@@ -76,6 +76,9 @@ pub(crate) enum Call {
     /// Has the id of a query whose caller has gone, and gets no answer. Older programs refuse it as
     /// undecodable.
     Cancel,
+    /// Commits an entry without effect. The answer is a log index that includes it. Older programs
+    /// refuse it as undecodable.
+    Touch,
 }
 
 /// One history of one log of a cluster.
@@ -311,6 +314,7 @@ mod tests {
             (Some(target), close, &b"\x05\x07\x02\x03\x04\x02\x08"[..]),
             (None, Call::Find, b"\x05\x08"),
             (None, Call::Cancel, b"\x05\x0f"),
+            (None, Call::Touch, b"\x05\x10"),
         ] {
             let body = Bytes::new();
             let mut head = Vec::new();

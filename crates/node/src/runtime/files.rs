@@ -35,6 +35,17 @@ pub(crate) fn open_directory(dir: &Path) -> Result<AnyDisk, JournalError> {
     FileDisk::open(dir).map(AnyDisk::new)
 }
 
+/// Creates a directory with its parents, if it is missing.
+#[cfg(feature = "archive")]
+pub(crate) fn create_directory(dir: &Path) -> io::Result<()> {
+    #[cfg(feature = "simulation")]
+    if let Some(directory) = Directory::at(dir) {
+        directory.make();
+        return Ok(());
+    }
+    fs::create_dir_all(dir)
+}
+
 /// Opens a directory without a lock, for reading.
 pub(crate) fn read_directory(dir: &Path) -> AnyDisk {
     #[cfg(feature = "simulation")]

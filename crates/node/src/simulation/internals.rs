@@ -21,6 +21,16 @@ pub fn root() -> PathBuf {
     process().dir.clone()
 }
 
+/// Returns the wall clock of the calling process, since 1970.
+pub fn wall_time() -> Duration {
+    process().unix_time()
+}
+
+/// Lets that clock jump ahead, until the process ends.
+pub fn set_clock_ahead(jump: Duration) {
+    process().epoch.update(|epoch| epoch + jump);
+}
+
 fn process() -> Rc<Process> {
     Process::current().expect("the caller is a simulated program")
 }

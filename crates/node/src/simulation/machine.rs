@@ -98,7 +98,7 @@ impl Machine {
             disk: self.disk.clone(),
             segment_bytes: self.segment_bytes,
             disk_time: self.usual_disk_time.into(),
-            epoch: self.epoch,
+            epoch: Cell::new(self.epoch),
             rng: self.rng.fork().into(),
             record: Rc::clone(&self.record),
             journals: RefCell::default(),

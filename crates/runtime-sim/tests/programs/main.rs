@@ -1,6 +1,7 @@
 //! Users' programs in the simulation. `cargo xtask ci` runs these tests optimised, with a seed for tokio.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod archive;
 mod backups;
 mod bugs;
 mod disks;
@@ -20,6 +21,8 @@ mod process;
 mod queue;
 #[path = "../../../quorate/examples/jobs/queue_v1.rs"]
 mod queue_v1;
+#[path = "../../src/store.rs"]
+mod store;
 #[path = "../../../quorate/examples/jobs/sweeper.rs"]
 mod sweeper;
 

@@ -11,7 +11,7 @@ use quorate_sqlite::{Database, params};
 use crate::hosts::Hosts;
 use crate::transfers::{Load, check_copies};
 
-async fn add_megabytes(database: &Database, megabytes: usize) {
+pub(crate) async fn add_megabytes(database: &Database, megabytes: usize) {
     let ten = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 10000) \
         INSERT INTO documents SELECT randomblob(1000) FROM n";
     for _ in 0..megabytes / 10 {

@@ -1,6 +1,7 @@
 //! Tests of the machine alone, in a cluster, and on real processes.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod archive;
 mod builds;
 mod calls;
 mod cluster;

@@ -40,7 +40,8 @@ pub struct EntryStamp {
 pub struct EntryPage {
     /// Stamp of the entry before the first.
     pub before: EntryStamp,
-    pub(crate) runs: Vec<Committed>,
+    /// The entries.
+    pub runs: Vec<Committed>,
 }
 
 impl EntryPage {

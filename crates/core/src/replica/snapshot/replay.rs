@@ -68,6 +68,19 @@ impl<S: StateMachine> Restored<S> {
         self.replay_any(&mut entries)
     }
 
+    /// Does the same, and returns a state to which further entries can be applied.
+    #[doc(hidden)]
+    pub fn followed_by(self, entries: impl Iterator<Item = Committed>) -> Result<Self, Halted> {
+        let ((position, epoch), state) = self.replay(entries)?;
+        let snapshot = (position > Position::ZERO).then_some(SnapshotMeta {
+            position,
+            epoch,
+            bytes: 0,
+            checksum: 0,
+        });
+        Ok(Self { snapshot, ..state })
+    }
+
     #[inline(never)] // So a later crate uses the instance of an earlier one.
     fn replay_any(
         self,

@@ -404,7 +404,7 @@ impl Program for Shards {
         })
     }
 
-    fn describe((log, _): &Self::Copy, state: &mut LogState) {
+    fn describe(&self, _: CopyId, (log, _): &Self::Copy, state: &mut LogState) {
         // Snapshots are rare, and a split has to know the present size.
         state.snapshot_bytes = lock(&log.sample).bytes;
         state.copy.bytes = state.snapshot_bytes;

@@ -76,6 +76,10 @@ pub(crate) struct Args {
     /// the modes, and kill hosts meanwhile. Takes no other option.
     #[arg(long, exclusive = true)]
     switch: bool,
+    /// Empty a busy tenant of a `Cluster` by mistake, and bring it back from the archive. Then
+    /// destroy all hosts, and restore all tenants. Takes no other option.
+    #[arg(long, exclusive = true)]
+    undo: bool,
     /// Number of kills in a row for `kill` [default: 1].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
     kills: Option<u32>,
@@ -154,8 +158,12 @@ impl Args {
 
 /// Runs a demo. Returns `true` if every check holds.
 pub(crate) async fn run(args: &Args, console: Console) -> Result<bool> {
-    if args.heal || args.switch {
-        let flag = if args.heal { "--heal" } else { "--switch" };
+    let own_programs = [
+        (args.heal, "--heal"),
+        (args.switch, "--switch"),
+        (args.undo, "--undo"),
+    ];
+    if let Some((_, flag)) = own_programs.iter().find(|(is_chosen, _)| *is_chosen) {
         bail!("this demo is a program of its own: run `cargo xtask demo {flag}`");
     }
     let args = &args.clone().completed();

@@ -30,7 +30,7 @@ pub(crate) struct Process {
     /// Longest time that a job waits for the disk.
     pub(crate) disk_time: Cell<Duration>,
     /// Its wall clock at the beginning of the simulation.
-    pub(crate) epoch: Duration,
+    pub(crate) epoch: Cell<Duration>,
     pub(crate) rng: RefCell<Rng>,
     pub(crate) record: Rc<Record>,
     pub(crate) journals: RefCell<Vec<JournalSteps>>,
@@ -93,7 +93,7 @@ impl Process {
     }
 
     pub(crate) fn unix_time(&self) -> Duration {
-        self.epoch + self.record.look_at_clock()
+        self.epoch.get() + self.record.look_at_clock()
     }
 
     pub(crate) fn random(&self) -> u64 {

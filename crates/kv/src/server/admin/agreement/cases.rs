@@ -131,6 +131,13 @@ pub(super) const WITH_CATALOG: &[Case] = &[
     ("slow_machine", |scene| {
         scene.copy(3).slow_kind = Some(MACHINE.into());
     }),
+    ("archive_behind", |scene| {
+        scene.copy(1).archive.get_or_insert_default().delay = Some("no answer".into());
+    }),
+    ("archive_gap", |scene| {
+        let archive = scene.copy(1).archive.get_or_insert_default();
+        archive.gap = Some((Position(2), Position(7)));
+    }),
     ("held", |scene| scene.log().history = Some(2)),
     ("gets_no_data", |scene| {
         scene.copy(3).log.committed = Position(1);
@@ -217,9 +224,10 @@ pub(super) const WITH_CATALOG: &[Case] = &[
     }),
 ];
 
-/// Troubles that only a host of another release reports. Their findings are made up, too.
+/// Troubles that only a host of another release brings about. Their findings are made up, too.
 pub(super) const OF_OTHER_RELEASES: &[Case] = &[
     ("unknown", |scene| add_to_copy(scene, Trouble::Unknown)),
+    ("no_archive", |scene| add_to_copy(scene, Trouble::NoArchive)),
     ("stalled", |scene| {
         add_to_copy(scene, Trouble::Stalled("no entries".into()));
     }),

@@ -1,0 +1,66 @@
+//! The rate of a busy log with an archive, against one without.
+//!
+//! `cargo bench -p quorate-benches --features archive --bench archive`. The three hosts of a cluster share a runtime
+//! with two workers. Their directories and the archive are in `TMPDIR`.
+
+#[path = "tenant/load.rs"]
+mod load;
+mod tenant;
+
+use std::time::Duration;
+
+use quorate_node::TestCluster;
+use quorate_node::archive::Archive;
+
+use self::load::{Result, rate, small, spec};
+use self::tenant::Tenant;
+
+const ROUNDS: usize = 9;
+const TIME: Duration = Duration::from_secs(5);
+
+async fn measure(has_archive: bool) -> Result<f64> {
+    let dir = tempfile::tempdir()?;
+    let archive = Archive::directory(dir.path())?;
+    let uploads = archive.clone();
+    let cluster = TestCluster::start(3, move |mut config| {
+        if has_archive {
+            config = config.archive(uploads.clone());
+        }
+        config.machine("tenant", Tenant::<false>::default)
+    })
+    .await?;
+    let host = cluster.host(1);
+    let log = host.create::<Tenant<false>>("a", spec()).await?;
+    host.leadership("a")
+        .await?
+        .wait_for(Option::is_some)
+        .await?;
+    let rate = rate(&log, 256, small(), TIME).await?;
+    if has_archive {
+        host.until_archived("a").await?;
+        assert_eq!(
+            archive.spans("a").await?.len(),
+            1,
+            "the archive has kept up"
+        );
+    }
+    cluster.shutdown().await;
+    Ok(rate)
+}
+
+#[tokio::main(worker_threads = 2)]
+async fn main() -> Result {
+    let mut ratios = Vec::new();
+    for round in 0..ROUNDS {
+        let mut rates = [0.0; 2];
+        for side in [round % 2, 1 - round % 2] {
+            rates[side] = measure(side == 1).await?;
+        }
+        let [without, with] = rates;
+        println!("{without:.0} writes a second without an archive, {with:.0} with one");
+        ratios.push(with / without);
+    }
+    ratios.sort_by(f64::total_cmp);
+    println!("median ratio: {:.2}", ratios[ROUNDS / 2]);
+    Ok(())
+}

@@ -1,0 +1,318 @@
+//! The list of a cluster's logs.
+//!
+//! Objects alone cannot tell that their log was dropped, or that the last of them is missing. So
+//! the leader of the catalog uploads an inventory, which is a few seconds behind them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use object_store::path::Path;
+use quorate_cluster::{Catalog, Log, LogId, LogSpec, ReadCopies};
+use quorate_core::{Durability, NodeId, Policy, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::encode;
+use super::name::numbers;
+use super::store::Store;
+use crate::archive::{ArchiveError, Point, Result};
+
+/// One history of one log. Later logs are greater.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Key {
+    pub(crate) log: LogId,
+    pub(crate) history: u64,
+}
+
+impl Key {
+    /// Returns `None` for a log that has not served yet.
+    pub(crate) fn of(id: LogId, log: &Log) -> Option<Self> {
+        let history = log.history.filter(|_| !log.is_restoring)?;
+        Some(Self { log: id, history })
+    }
+
+    pub(crate) fn folder(self, cluster: u64) -> Path {
+        folder_of(cluster).join(format!("{}-{}", self.log, self.history))
+    }
+
+    fn parse(name: &str) -> Option<Self> {
+        let [log, history] = numbers(name)?.try_into().ok()?;
+        Some(Self {
+            log: LogId::new(log.try_into().ok()?),
+            history,
+        })
+    }
+}
+
+fn folder_of(cluster: u64) -> Path {
+    Path::from(format!("cluster-{cluster}"))
+}
+
+/// Returns the ids of the clusters in a store.
+pub(crate) async fn clusters(store: &Store) -> Result<BTreeSet<u64>> {
+    let folders = store.children(None).await?.common_prefixes;
+    let id = |folder: &Path| folder.filename()?.strip_prefix("cluster-")?.parse().ok();
+    Ok(folders.iter().filter_map(id).collect())
+}
+
+/// Name, kind and goals of a log.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Description {
+    /// Empty if it is no longer known.
+    pub(crate) name: String,
+    pub(crate) kind: String,
+    /// Policies that its name has had. The last is the wanted one.
+    pub(crate) policies: Vec<Policy>,
+    copies: Option<u8>,
+    /// Hosts that an operator has named. The first is to lead.
+    pub(crate) hosts: Vec<NodeId>,
+    leader_zone: Option<String>,
+    read_copies: Option<ReadCopies>,
+}
+
+impl Description {
+    pub(crate) fn of(log: &Log) -> Self {
+        let mut hosts = log.wanted_hosts.clone();
+        if hosts.is_empty() && log.is_pinned {
+            hosts.clone_from(&log.hosts);
+            let leader = hosts.iter().position(|host| Some(*host) == log.leader);
+            hosts.rotate_left(leader.unwrap_or(0));
+        }
+        Self {
+            name: log.name.clone(),
+            kind: log.kind.clone(),
+            policies: log.known_policies(),
+            copies: Some(log.copies).filter(|_| !log.has_default_copies),
+            hosts,
+            leader_zone: log.leader_zone.clone(),
+            read_copies: log.read_copies.clone(),
+        }
+    }
+
+    pub(crate) fn spec(&self) -> LogSpec {
+        let mut spec = LogSpec::new(self.policies.last().copied().unwrap_or_default());
+        if !self.hosts.is_empty() {
+            spec = spec.hosts(self.hosts.clone());
+        } else if let Some(copies) = self.copies {
+            spec = spec.copies(copies.into());
+        }
+        if let Some(zone) = &self.leader_zone {
+            spec = spec.leader_zone(zone);
+        }
+        if let Some(copies) = &self.read_copies {
+            spec = spec.read_copies(copies.clone());
+        }
+        spec
+    }
+
+    pub(crate) fn is_in_memory(&self) -> bool {
+        self.policies
+            .iter()
+            .any(|policy| policy.durability == Durability::Memory)
+    }
+
+    pub(crate) fn path(folder: &Path) -> Path {
+        folder.clone().join("log")
+    }
+
+    pub(crate) async fn put(&self, store: &Store, folder: &Path) -> Result<()> {
+        store
+            .put(&Self::path(folder), vec![encode(self).into()])
+            .await
+    }
+}
+
+/// A log in the inventory.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Listed {
+    pub(crate) description: Description,
+    /// An entry that was archived.
+    pub(crate) archived: Point,
+    /// Log time until which the log had no later entry.
+    pub(crate) idle_until: Timestamp,
+    /// Time at which it was found to be dropped or replaced.
+    pub(crate) ended: Option<Timestamp>,
+}
+
+/// Age of an inventory. A deposed leader of the catalog writes lesser ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Version {
+    pub(crate) serial: u64,
+    pub(crate) time: Timestamp,
+}
+
+impl Version {
+    fn path(self, cluster: u64) -> Path {
+        folder_of(cluster).join(format!("logs-{}-{}", self.serial, self.time.0))
+    }
+
+    fn parse(name: &str) -> Option<Self> {
+        let [serial, time] = numbers(name.strip_prefix("logs-")?)?.try_into().ok()?;
+        Some(Self {
+            serial,
+            time: Timestamp(time),
+        })
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Inventory {
+    pub(crate) version: Version,
+    /// `true` if a call has written it, and `false` if the cluster uploads by itself.
+    pub(crate) is_saved: bool,
+    last_log: LogId,
+    /// Logs up to that one that had not served yet.
+    unborn: BTreeSet<LogId>,
+    pub(crate) logs: BTreeMap<Key, Listed>,
+}
+
+impl Inventory {
+    /// Takes over the logs of a catalog. Those that it lacks have ended `now`.
+    pub(crate) fn follow(&mut self, catalog: &Catalog, now: Timestamp) -> Result<()> {
+        if catalog.serial < self.version.serial {
+            return Err(ArchiveError::Refused(
+                "the archive has a later state of this cluster: use another directory or prefix"
+                    .to_owned(),
+            ));
+        }
+        self.version = Version {
+            serial: catalog.serial,
+            time: now.max(self.version.time),
+        };
+        self.last_log = catalog.last_log;
+        self.unborn.clear();
+        self.logs
+            .retain(|_, listed| !listed.description.is_in_memory());
+        for listed in self.logs.values_mut() {
+            listed.ended.get_or_insert(now);
+        }
+        for (id, log) in catalog.all_logs() {
+            let Some(key) = Key::of(id, log) else {
+                self.unborn.insert(id);
+                continue;
+            };
+            let listed = self.logs.entry(key).or_default();
+            listed.description = Description::of(log);
+            listed.ended = None;
+        }
+        Ok(())
+    }
+
+    /// Returns the latest log with each name, unless that has ended.
+    pub(crate) fn living(&self) -> BTreeMap<&str, (Key, &Listed)> {
+        let mut living = BTreeMap::new();
+        for (key, listed) in self
+            .logs
+            .iter()
+            .filter(|(_, listed)| listed.ended.is_none())
+        {
+            living.insert(listed.description.name.as_str(), (*key, listed));
+        }
+        living
+    }
+}
+
+/// The folder of one cluster.
+pub(crate) struct ClusterFolder {
+    store: Store,
+    pub(crate) cluster: u64,
+    versions: BTreeSet<Version>,
+    folders: BTreeSet<Key>,
+}
+
+impl ClusterFolder {
+    pub(crate) async fn list(store: &Store, cluster: u64) -> Result<Self> {
+        let children = store.children(Some(&folder_of(cluster))).await?;
+        let objects = children
+            .objects
+            .iter()
+            .filter_map(|object| object.location.filename());
+        let folders = children.common_prefixes.iter().filter_map(Path::filename);
+        Ok(Self {
+            store: store.clone(),
+            cluster,
+            versions: objects.filter_map(Version::parse).collect(),
+            folders: folders.filter_map(Key::parse).collect(),
+        })
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.versions.is_empty() && self.folders.is_empty()
+    }
+
+    /// Reads the latest inventory, or returns an empty one.
+    pub(crate) async fn read(&mut self) -> Result<Inventory> {
+        while let Some(&latest) = self.versions.last() {
+            let why = match self.store.decode(&latest.path(self.cluster)).await {
+                Err(ArchiveError::Damaged(why)) => why,
+                read => return Ok(read?.0),
+            };
+            // A later one may just have replaced it.
+            *self = Self::list(&self.store, self.cluster).await?;
+            if self.versions.last() == Some(&latest) {
+                return Err(ArchiveError::Damaged(format!(
+                    "{why}. It lists the logs. Delete it to go on: dropped logs may then come back, \
+                     and a lost end of a log goes unnoticed"
+                )));
+            }
+        }
+        Ok(Inventory::default())
+    }
+
+    /// Adds the logs that have objects, and that the inventory does not know.
+    pub(crate) async fn complete(&self, inventory: &mut Inventory) -> Result<()> {
+        for key in &self.folders {
+            if inventory.logs.contains_key(key) {
+                continue;
+            }
+            let has_ended = key.log <= inventory.last_log && !inventory.unborn.contains(&key.log);
+            let folder = key.folder(self.cluster);
+            let description = match self.store.decode(&Description::path(&folder)).await {
+                // A directory exists before its first file, and may outlast the last.
+                Err(ArchiveError::Damaged(_))
+                    if self
+                        .store
+                        .objects(&folder, Timestamp::ZERO)
+                        .await?
+                        .is_empty() =>
+                {
+                    continue;
+                }
+                Err(ArchiveError::Damaged(_)) if has_ended => Description::default(),
+                read => read?.0,
+            };
+            let ended = has_ended.then_some(inventory.version.time);
+            inventory.logs.insert(
+                *key,
+                Listed {
+                    description,
+                    ended,
+                    ..Listed::default()
+                },
+            );
+        }
+        Ok(())
+    }
+
+    /// Writes an inventory, and deletes the earlier ones but for one. A reader may have listed that.
+    pub(crate) async fn write(&mut self, inventory: &mut Inventory) -> Result<()> {
+        inventory.version.time = inventory.version.time.plus_millis(1);
+        self.versions.insert(inventory.version);
+        let path = inventory.version.path(self.cluster);
+        self.store
+            .put(&path, vec![encode(inventory).into()])
+            .await?;
+        let earlier: Vec<_> = self
+            .versions
+            .range(..inventory.version)
+            .rev()
+            .skip(1)
+            .copied()
+            .collect();
+        let paths = earlier
+            .iter()
+            .map(|version| version.path(self.cluster))
+            .collect();
+        self.store.delete(paths).await?;
+        self.versions.retain(|version| !earlier.contains(version));
+        Ok(())
+    }
+}

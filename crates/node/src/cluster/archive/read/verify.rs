@@ -1,0 +1,126 @@
+//! The check of an archive.
+
+use super::history::{Histories, History};
+use super::replay::{Failure, Replay};
+use super::{Offline, Source};
+use crate::archive::batch::{Batch, Job};
+use crate::archive::error::list;
+use crate::archive::format::inventory::Listed;
+use crate::archive::format::name::Object;
+use crate::archive::{Archive, LogReport, Moment, Point, Result};
+use crate::runtime::tasks::{boxed, spawn_blocking};
+use object_store::path::Path;
+
+impl Archive {
+    /// Restores all logs in the store, or those of the [chosen cluster](Self::of_cluster), and keeps
+    /// nothing. It loads each base, applies each piece, and compares the digests that a machine has.
+    ///
+    /// The cluster may run meanwhile. Moments that it never uploaded are only a note.
+    ///
+    /// # Errors
+    /// [`Incomplete`](crate::archive::ArchiveError::Incomplete) with each log that has a missing or
+    /// damaged object, or that this program cannot restore. An empty store is an error, too.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
+    pub async fn verify(&self, offline: &Offline) -> Result<Vec<LogReport>> {
+        let sources = boxed(self.sources()).await?;
+        if sources.is_empty() {
+            return Err(Source::none());
+        }
+        let batch = Batch::new(self);
+        let mut jobs: Vec<Job<'_>> = Vec::new();
+        for source in &sources {
+            for (key, listed) in &source.inventory.logs {
+                let verified = verify(key.folder(source.cluster), listed, offline, &batch);
+                jobs.push((&listed.description.name, boxed(verified)));
+            }
+        }
+        batch.run(jobs, 1).await
+    }
+}
+
+async fn verify(
+    folder: Path,
+    listed: &Listed,
+    offline: &Offline,
+    batch: &Batch<'_>,
+) -> Result<LogReport> {
+    let name = &listed.description.name;
+    if listed.description.is_in_memory() {
+        return Ok(LogReport::in_memory(name));
+    }
+    let mut history = History::list(batch.archive, folder.clone(), listed).await?;
+    let mut report = LogReport::new(name, history.last);
+    report.notes.extend(
+        listed
+            .ended
+            .map(|_| "it was dropped or replaced".to_owned()),
+    );
+    // Each fault, with the entry before which it lies.
+    let mut faults = find_gaps(&history, &mut report.notes);
+    let objects: Vec<Object> = history
+        .chain
+        .stretches()
+        .iter()
+        .flat_map(|stretch| stretch.objects)
+        .copied()
+        .collect();
+    let paths: Vec<_> = objects.chunk_by(|_, next| next.is_piece()).collect();
+    for path in paths {
+        let replay = Replay {
+            history: &history,
+            offline,
+            batch,
+        };
+        match replay.run(path, Moment::Latest).await {
+            Ok(state) => spawn_blocking(move || drop(state)).await?,
+            Err(Failure::Damaged(object, why)) => {
+                history.chain.0.retain(|other| *other != *object);
+                faults.push((object.start(), why));
+            }
+            Err(Failure::Other(error)) => return Err(error),
+        }
+    }
+    if !faults.is_empty() {
+        // The cluster may have deleted expired objects meanwhile.
+        let later = History::list(batch.archive, folder, listed).await?;
+        let oldest = later.chain.0.first().map(Object::start).unwrap_or_default();
+        faults.retain(|(at, _)| at.position >= oldest.position);
+    }
+    if faults.is_empty() {
+        return Ok(report);
+    }
+    let faults: Vec<_> = faults.into_iter().map(|(_, why)| why).collect();
+    Err(Histories(vec![history]).unavailable(list(&faults, ", and ")))
+}
+
+/// Returns the places at which objects are missing. Gaps that the uploader has left go to `notes`.
+fn find_gaps(history: &History, notes: &mut Vec<String>) -> Vec<(Point, String)> {
+    let mut faults = Vec::new();
+    let mut last = None::<Point>;
+    for object in &history.chain.0 {
+        let start = object.start();
+        match (last, object.base()) {
+            _ if start.position <= last.unwrap_or_default().position || object.is_saved() => {}
+            (None, Some(_)) => {}
+            (Some(last), Some(base)) if base.follows_gap => {
+                notes.push(format!("it has a gap between {last} and {start}"));
+            }
+            _ => faults.push((
+                last.unwrap_or(start),
+                format!("objects are missing before {start}"),
+            )),
+        }
+        last = last.max(Some(object.last));
+    }
+    if last.unwrap_or_default() < history.last {
+        faults.push((
+            history.last,
+            format!("objects are missing up to {}", history.last),
+        ));
+    } else if last.is_none() && history.listed.ended.is_none() {
+        faults.push((history.last, "the log has never been uploaded".to_owned()));
+    }
+    faults
+}

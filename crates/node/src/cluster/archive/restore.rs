@@ -1,0 +1,326 @@
+//! Logs that begin from an archive.
+
+use std::sync::Arc;
+
+use quorate_cluster::{HostState, LogId, LogSpec, Order};
+use quorate_core::Position;
+
+use super::batch::{Batch, Job};
+use super::format::inventory::Description;
+use super::read::Source;
+use super::read::history::Histories;
+use super::{Archive, ArchiveError, LogReport, Moment, Offline, Result};
+use crate::cluster::restore::{self, Origin, RESTORING, SKIPPED};
+use crate::runtime::tasks::boxed;
+use crate::{Cluster, ClusterError};
+
+/// Number of the logs that are restored together. A host takes that many new copies at once.
+const AT_ONCE: usize = 8;
+
+/// Arguments of [`Cluster::restore_from`].
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Restore {
+    source: String,
+    target: String,
+    moment: Moment,
+    spec: Option<LogSpec>,
+    replaces: Replaces,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Replaces {
+    Nothing,
+    Itself,
+    Any,
+}
+
+impl Restore {
+    /// Restores the latest state of the log with this name, under that name, if it is free.
+    pub fn log(name: impl Into<String>) -> Self {
+        let source = name.into();
+        Self {
+            target: source.clone(),
+            source,
+            moment: Moment::Latest,
+            spec: None,
+            replaces: Replaces::Nothing,
+        }
+    }
+
+    /// Chooses the state. If several logs have had the name, the moment also chooses the log.
+    pub fn at(mut self, moment: impl Into<Moment>) -> Self {
+        self.moment = moment.into();
+        self
+    }
+
+    /// Gives the new log another name.
+    pub fn named(mut self, name: impl Into<String>) -> Self {
+        self.target = name.into();
+        self
+    }
+
+    /// Gives the new log other goals than the archived one last had.
+    pub fn spec(mut self, spec: LogSpec) -> Self {
+        self.spec = Some(spec);
+        self
+    }
+
+    /// Lets the log take its own place, as [`Cluster::restore_replacing`] does. **That discards all
+    /// writes since the moment.** An archive of the running cluster keeps them for its window.
+    pub const fn replacing(mut self) -> Self {
+        self.replaces = Replaces::Itself;
+        self
+    }
+
+    /// Does the same, also if the log is [named](Self::named) like another one.
+    pub const fn replacing_another_log(mut self) -> Self {
+        self.replaces = Replaces::Any;
+        self
+    }
+}
+
+impl Cluster {
+    /// Creates a log with the state that an archived one had at some moment, also a dropped one or
+    /// one of another cluster. Get its client from [`Self::log`].
+    ///
+    /// If that log runs here and the moment is not uploaded yet, the call waits for that. The new log
+    /// begins far above all indexes that its name has used, and has no sessions.
+    ///
+    /// # Errors
+    /// [`ArchiveError::Unavailable`] names the moments that can be restored. [`ArchiveError::Cluster`]
+    /// has the errors of [`Self::restore`] and [`Self::restore_replacing`]. After all others, the
+    /// cluster is unchanged.
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: the restore may go on. Look at the health before you repeat the call.
+    pub async fn restore_from(&self, archive: &Archive, restore: Restore) -> Result<LogReport> {
+        boxed(async {
+            self.check_target(&restore).await?;
+            let histories = self.histories_for(archive, &restore).await?;
+            let batch = Batch::new(archive);
+            let report = self.restore_state(histories, restore, &batch).await?;
+            batch.on_done(&report.name);
+            Ok(report)
+        })
+        .await
+    }
+
+    async fn check_target(&self, restore: &Restore) -> Result<()> {
+        let Restore { source, target, .. } = restore;
+        let step = match restore.replaces {
+            Replaces::Any => return Ok(()),
+            Replaces::Itself if source == target => return Ok(()),
+            Replaces::Itself => {
+                format!("to overwrite it with {source:?}, use `replacing_another_log`")
+            }
+            Replaces::Nothing => "choose another name with `named`, or use `replacing`".to_owned(),
+        };
+        match self.look_up(target, self.deadline()).await? {
+            Some(_) => Err(ArchiveError::Refused(format!(
+                "log {target:?} exists: {step}"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Lists the logs that a restore may mean, once the archive has its moment.
+    async fn histories_for(&self, archive: &Archive, restore: &Restore) -> Result<Histories> {
+        let name = &restore.source;
+        let own = self.cluster_id().await?;
+        let sources = archive.sources().await?;
+        let is_uploading = self.0.archiver.is_some()
+            && sources
+                .iter()
+                .all(|source| source.cluster == own && !source.inventory.is_saved)
+            && self.look_up(name, self.deadline()).await?.is_some();
+        let list = |sources| async move {
+            Source::only(sources, Some(own))?
+                .histories(archive, name)
+                .await
+        };
+        let histories = list(sources).await;
+        // Further entries may have the time of the last one.
+        let is_past = |last| match restore.moment {
+            Moment::Time(_) => !restore.moment.includes(last),
+            moment => !moment.follows(last),
+        };
+        if !is_uploading || histories.as_ref().is_ok_and(|all| is_past(all.last())) {
+            return histories;
+        }
+        // A log that is down gets no further, and the archive may be all that is left of it.
+        if let Err(error) = self.until_archived(name).await
+            && self.health().await.log(name).is_some_and(|log| log.serves)
+        {
+            return Err(error.into());
+        }
+        list(archive.sources().await?).await
+    }
+
+    async fn restore_state(
+        &self,
+        mut histories: Histories,
+        restore: Restore,
+        batch: &Batch<'_>,
+    ) -> Result<LogReport> {
+        let offline = Offline {
+            kinds: Arc::clone(&self.0.front.kinds),
+            dir: self.0.host.dir().join(RESTORING),
+        };
+        let built = histories.build(restore.moment, &offline, batch).await?;
+        let mut report = built.report;
+        report.name.clone_from(&restore.target);
+        let may_replace = match restore.replaces {
+            Replaces::Nothing => false,
+            Replaces::Itself => restore.source == restore.target,
+            Replaces::Any => true,
+        };
+        let order = restore::Restore {
+            name: restore.target,
+            spec: restore
+                .spec
+                .unwrap_or_else(|| self.spec_of(&built.description, &mut report)),
+            kind: built.description.kind,
+            origin: Origin::State(report.point.position, built.state.into()),
+            former_policies: built.description.policies,
+            former: None,
+            used: Some(histories.highest_index()),
+        };
+        if may_replace {
+            self.replace_log(order).await?;
+        } else {
+            self.restore_log(order).await?;
+        }
+        // Writes before the first base could not be undone one by one.
+        let id = self.catalog().find(&report.name).map(|(id, _)| id);
+        if let Some(id) = id.filter(|_| self.0.archiver.is_some())
+            && self
+                .until_archive_has(&report.name, id, Position(1))
+                .await
+                .is_err()
+        {
+            return Ok(report.with("the new log is not archived yet"));
+        }
+        Ok(report)
+    }
+
+    /// Returns the goals of an archived log, without named hosts that this cluster lacks.
+    fn spec_of(&self, log: &Description, report: &mut LogReport) -> LogSpec {
+        let catalog = self.catalog();
+        if log
+            .hosts
+            .iter()
+            .all(|host| catalog.state_of(*host) == HostState::Active)
+        {
+            return log.spec();
+        }
+        report
+            .notes
+            .push("not all of its named hosts are here, so the cluster places it".to_owned());
+        log.spec().copies(log.hosts.len())
+    }
+
+    /// Restores the latest state of each log in an archive, with its name, kind and goals. Dropped
+    /// logs are left out, and logs in memory begin empty. Call it on one host, before the program
+    /// [creates](Self::create) any log.
+    ///
+    /// If the store has this cluster and one other, it reads the other.
+    ///
+    /// # Errors
+    /// [`ArchiveError::Incomplete`] with each log that has failed, also because another one has its
+    /// name. Repeating the call leaves the logs that it has restored as they are.
+    ///
+    /// # Cancel safety
+    /// Restores that have begun may go on. It is safe to repeat.
+    pub async fn restore_all(&self, archive: &Archive) -> Result<Vec<LogReport>> {
+        boxed(self.restore_each(archive, Replaces::Nothing)).await
+    }
+
+    /// Does the same, and replaces the logs that have those names. **That discards what the archive
+    /// lacks of them**, also when the call is repeated.
+    ///
+    /// # Errors
+    /// [`ArchiveError::Incomplete`], or [`ArchiveError::Refused`] if the store has several clusters.
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: restores that have begun may go on.
+    pub async fn restore_all_replacing(&self, archive: &Archive) -> Result<Vec<LogReport>> {
+        boxed(self.restore_each(archive, Replaces::Itself)).await
+    }
+
+    async fn restore_each(&self, archive: &Archive, replaces: Replaces) -> Result<Vec<LogReport>> {
+        // It also waits until the catalog has the founders, which goals may name.
+        self.until_upgraded().await?;
+        let own = self.cluster_id().await?;
+        let mut sources = archive.sources().await?;
+        if sources.len() > 1 && replaces == Replaces::Nothing {
+            sources.retain(|source| source.cluster != own);
+        }
+        let source = Source::only(sources, Some(own))?;
+        let batch = Batch::new(archive);
+        let mut jobs: Vec<Job<'_>> = Vec::new();
+        for (name, (_, listed)) in source.inventory.living() {
+            jobs.push((
+                name,
+                boxed(self.restore_one(&source, &listed.description, replaces, &batch)),
+            ));
+        }
+        batch.run(jobs, AT_ONCE).await
+    }
+
+    async fn restore_one(
+        &self,
+        source: &Source,
+        log: &Description,
+        replaces: Replaces,
+        batch: &Batch<'_>,
+    ) -> Result<LogReport> {
+        let name = &log.name;
+        if log.is_in_memory() {
+            return self.create_empty(log).await;
+        }
+        let histories = source.histories(batch.archive, name).await?;
+        if replaces == Replaces::Nothing
+            && let Some((id, present)) = self.look_up(name, self.deadline()).await?
+        {
+            let until = Some(self.deadline()).filter(|_| !present.is_restoring);
+            match self.members(name, id, until).await {
+                // An earlier attempt has failed, and was given up.
+                Err(ClusterError::NotFound(_)) => {}
+                // Only a restore gets so far.
+                Ok(members)
+                    if self.touch(&members).await? >= histories.highest_index().plus(SKIPPED) =>
+                {
+                    return Ok(
+                        LogReport::new(name, histories.last()).with("it had been restored before")
+                    );
+                }
+                Ok(_) => {
+                    let why = "another log has its name: drop that, or use `restore_all_replacing`";
+                    return Err(ArchiveError::Refused(why.to_owned()));
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        let restore = Restore {
+            replaces,
+            ..Restore::log(name)
+        };
+        Box::pin(self.restore_state(histories, restore, batch)).await
+    }
+
+    async fn create_empty(&self, log: &Description) -> Result<LogReport> {
+        let mut report = LogReport::in_memory(&log.name);
+        if self.look_up(&log.name, self.deadline()).await?.is_none() {
+            let spec = self.spec_of(log, &mut report);
+            let id = LogId::new(
+                self.order(vec![Order::create(&log.name, &log.kind, spec.clone())])
+                    .await?,
+            );
+            self.add_former_policies(id, log.policies.clone(), spec.policy())
+                .await?;
+            self.add_read_copies(id, &spec).await?;
+        }
+        Ok(report)
+    }
+}

@@ -1,0 +1,331 @@
+//! A copy while it leads in one epoch.
+//!
+//! All entries and states come from the event loop, which checks the epoch first. A deposed primary
+//! may get other entries for the same indexes, and must not add those to its series.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use quorate_cluster::CopyId;
+use quorate_core::{
+    EntryStamp, Epoch, Position, ReadLevel, RequestError, RoleKind, SnapshotSource, StateMachine,
+    Timestamp,
+};
+use quorate_host::engine::ArchiveStatus;
+use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::Instant;
+
+use super::Archiver;
+use super::tail::Tail;
+use crate::Node;
+use crate::archive::format::Digest;
+use crate::archive::format::piece::Piece;
+use crate::archive::{ArchiveError, Point, Result};
+use crate::cluster::machine::AnyMachine;
+use crate::cluster::view::RETRY_AFTER;
+use crate::log::feed_page::FeedPage;
+use crate::log::observer::{Files, Observed};
+use crate::log::request::Request;
+use crate::runtime::lock;
+
+/// Number of earlier entries with which a tail begins. The former leader has not seen all applied.
+const OVERLAP: u64 = 64;
+/// Time for which the health names a gap.
+const GAP_SHOWN_FOR: Duration = Duration::from_secs(3600);
+/// Number of the characters at each end of an error that the health shows.
+const FAILURE_CHARS: usize = 80;
+const BUSY: RequestError = RequestError::Overloaded {
+    retry_after: RETRY_AFTER,
+};
+
+type Replica<'a> = &'a dyn Observed<AnyMachine>;
+
+pub(super) struct Lead {
+    pub(super) node: Node<AnyMachine>,
+    pub(super) epoch: Epoch,
+    state: Mutex<State>,
+    /// Tells that the next upload is due earlier.
+    pub(super) news: Notify,
+    /// Closes when the lead ends.
+    alive: watch::Receiver<()>,
+    piece_bytes: u64,
+}
+
+struct State {
+    tail: Tail,
+    /// Last entry that was offered to the tail.
+    applied: Option<(Position, EntryStamp)>,
+    /// `true` if, since the last look, the tail has left entries out, or somebody waits for them.
+    is_hastened: bool,
+    /// Time since which something waits for its upload.
+    waiting_since: Option<Instant>,
+    archived: Point,
+    failure: Option<String>,
+    gap: Option<(Instant, (Position, Position))>,
+}
+
+/// The state of a log at one moment.
+pub(super) struct Look {
+    pub(super) at: Instant,
+    pub(super) last: Point,
+    /// Epoch of the last entry.
+    pub(super) epoch: Epoch,
+    pub(super) digest: Option<Digest>,
+    /// Version of the machine that is in force.
+    pub(super) version: u16,
+}
+
+impl Look {
+    fn new(applied: Position, stamp: EntryStamp) -> Self {
+        Self {
+            at: Instant::now(),
+            last: Point::new(applied, stamp.time),
+            epoch: stamp.epoch,
+            digest: None,
+            version: 0,
+        }
+    }
+
+    fn of(replica: Replica<'_>) -> Option<Self> {
+        let mut look = Self::new(replica.applied(), replica.applied_stamp()?);
+        look.digest = Digest::of(replica.machine());
+        look.version = replica.machine().version_in_use();
+        Some(look)
+    }
+}
+
+fn leads(replica: Replica<'_>, epoch: Epoch) -> bool {
+    let status = replica.status();
+    status.role == RoleKind::Leader && status.epoch == epoch
+}
+
+impl Lead {
+    pub(super) fn begin(
+        archiver: &Archiver,
+        id: CopyId,
+        node: Node<AnyMachine>,
+        epoch: Epoch,
+    ) -> Arc<Self> {
+        let (until_dropped, alive) = watch::channel(());
+        let this = Arc::new(Self {
+            node,
+            epoch,
+            state: Mutex::new(State {
+                tail: Tail::new(Arc::clone(&archiver.memory)),
+                applied: None,
+                is_hastened: false,
+                waiting_since: Some(Instant::now()),
+                archived: Point::default(),
+                failure: None,
+                gap: None,
+            }),
+            news: Notify::new(),
+            alive,
+            piece_bytes: archiver.piece_bytes,
+        });
+        let lead = Arc::downgrade(&this);
+        // If the queue is full, this lead ends at once, and another one begins.
+        let _ = this
+            .node
+            .push(Request::Observe(Box::new(move |replica, files| {
+                let _alive = &until_dropped;
+                let Some(lead) = lead.upgrade().filter(|_| leads(replica, epoch)) else {
+                    return false;
+                };
+                if id != CopyId::CATALOG {
+                    lead.record(replica, files);
+                }
+                true
+            })));
+        this
+    }
+
+    /// Adds the entries of the last turn to the tail. No snapshot has replaced them yet.
+    fn record(&self, replica: Replica<'_>, files: &Files) {
+        let applied = replica.applied();
+        let mut state = lock(&self.state);
+        let earliest =
+            || Position(applied.0.saturating_sub(OVERLAP)).max(replica.status().compacted);
+        let mut last = state.applied.map_or_else(earliest, |(last, _)| last);
+        if state.applied.is_some() && last == applied {
+            return;
+        }
+        let was_idle = state.waiting_since.is_none();
+        state.waiting_since.get_or_insert_with(Instant::now);
+        if let Some(stamp) = replica.applied_stamp() {
+            while last < applied
+                && let FeedPage::Log(commands) = replica.page(files, last.next())
+                && let Some(piece) = Piece::of(commands)
+            {
+                last = piece.entries.last();
+                state.is_hastened |= !state.tail.push(piece);
+            }
+            state.applied = Some((applied, stamp));
+        }
+        if was_idle || self.is_urgent(&state) {
+            self.news.notify_one();
+        }
+    }
+
+    pub(super) fn hasten(&self, upto: Position) {
+        let mut state = lock(&self.state);
+        if state.archived.position < upto {
+            state.is_hastened = true;
+            self.news.notify_one();
+        }
+    }
+
+    const fn is_urgent(&self, state: &State) -> bool {
+        state.is_hastened || state.tail.bytes >= self.piece_bytes
+    }
+
+    /// Returns the time of the next piece. `None` while all entries are archived.
+    pub(super) fn due(&self, interval: Duration) -> Option<Instant> {
+        let state = lock(&self.state);
+        let since = state.waiting_since?;
+        Some(if self.is_urgent(&state) {
+            since
+        } else {
+            since + interval
+        })
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.alive.has_changed().is_err()
+    }
+
+    pub(super) async fn ended(&self) {
+        let _ = self.alive.clone().changed().await;
+    }
+
+    /// Runs `question` on the event loop. Fails if the lead has ended, or there is no answer.
+    async fn ask<T: Send + 'static>(
+        &self,
+        question: impl Fn(Replica<'_>, &Files) -> Option<T> + Send + 'static,
+    ) -> Result<T> {
+        let (answer, answered) = oneshot::channel();
+        let mut answer = Some(answer);
+        let epoch = self.epoch;
+        let alive = self.alive.clone();
+        self.node
+            .push(Request::Observe(Box::new(move |replica, files| {
+                let is_alive = alive.has_changed().is_ok() && leads(replica, epoch);
+                if let Some(answer) = answer.take().filter(|_| is_alive) {
+                    let _ = answer.send(question(replica, files));
+                }
+                false
+            })))?;
+        let unreadable = || ArchiveError::State("the leader cannot read its log at present".into());
+        answered.await.ok().flatten().ok_or_else(unreadable)
+    }
+
+    /// Waits until all that former leaders have committed is applied, and returns the log time.
+    pub(super) async fn now(&self) -> Result<Timestamp> {
+        Ok(self
+            .node
+            .read_in_time(ReadLevel::Linearizable, |_, _, now| now)
+            .await?)
+    }
+
+    /// Returns the present state, or the last one of a lead that has ended.
+    pub(super) async fn look(&self) -> Result<Look> {
+        lock(&self.state).is_hastened = false;
+        if !self.has_ended() {
+            return self.ask(|replica, _| Look::of(replica)).await;
+        }
+        let (applied, stamp) = lock(&self.state).applied.ok_or(RequestError::Stopped)?;
+        Ok(Look::new(applied, stamp))
+    }
+
+    /// Returns the present state with a snapshot of it.
+    pub(super) async fn copy(&self) -> Result<(Look, Box<dyn SnapshotSource>)> {
+        let (look, snapshot) = self
+            .ask(|replica, _| Some((Look::of(replica)?, replica.copy()?)))
+            .await?;
+        Ok((look, Box::new(snapshot)))
+    }
+
+    /// Returns some entries from `first` on, which is applied. `None` if that is gone.
+    pub(super) async fn page(&self, first: Position) -> Result<Option<Piece>> {
+        let kept = lock(&self.state).tail.page(first);
+        if kept.is_some() || self.has_ended() {
+            return Ok(kept);
+        }
+        let page = self
+            .ask(move |replica, files| Some(replica.page(files, first)))
+            .await?;
+        match page.read(BUSY).await? {
+            Some(commands) => Ok(Some(Piece::of(commands).ok_or(BUSY)?.starting_at(first))),
+            None => Ok(None),
+        }
+    }
+
+    /// Frees the entries up to `last`.
+    pub(super) fn release(&self, last: Position) {
+        lock(&self.state).tail.release(last);
+    }
+
+    /// Notes that all is archived that was applied `at` that time.
+    pub(super) fn on_archived(&self, last: Point, at: Instant) {
+        let mut state = lock(&self.state);
+        state.tail.release(last.position);
+        state.archived = last;
+        let has_later = state
+            .applied
+            .is_some_and(|(applied, _)| applied > last.position);
+        state.waiting_since = has_later.then_some(at);
+        state.failure = None;
+        state.is_hastened &= has_later;
+    }
+
+    /// Notes that work begins which the health should name if it takes long.
+    pub(super) fn on_work(&self) {
+        lock(&self.state)
+            .waiting_since
+            .get_or_insert_with(Instant::now);
+    }
+
+    /// Takes back what was called archived, because objects are missing.
+    pub(super) fn on_loss(&self) {
+        lock(&self.state).archived = Point::default();
+    }
+
+    pub(super) fn on_failure(&self, log: &str, error: &ArchiveError) {
+        // Only the first is kept: each other text would be news to all hosts.
+        lock(&self.state).failure.get_or_insert_with(|| {
+            tracing::warn!(log, %error, "cannot write to the archive: trying again");
+            let mut chars: Vec<_> = error
+                .to_string()
+                .chars()
+                .filter(|char| !char.is_control())
+                .collect();
+            if chars.len() > 2 * FAILURE_CHARS {
+                chars.splice(FAILURE_CHARS..chars.len() - FAILURE_CHARS, ['…']);
+            }
+            chars.into_iter().collect()
+        });
+    }
+
+    pub(super) fn on_gap(&self, after: Position, before: Position) {
+        lock(&self.state).gap = Some((Instant::now(), (after, before)));
+    }
+
+    pub(super) fn status(&self, patience: Duration) -> ArchiveStatus {
+        let state = lock(&self.state);
+        let behind = state
+            .waiting_since
+            .map_or(Duration::ZERO, |since| since.elapsed());
+        let why = state
+            .failure
+            .as_deref()
+            .unwrap_or("its upload has not ended");
+        let gap = state.gap.filter(|(at, _)| at.elapsed() < GAP_SHOWN_FOR);
+        ArchiveStatus {
+            position: state.archived.position,
+            time: state.archived.time,
+            behind,
+            delay: (behind >= patience).then(|| why.to_owned()),
+            gap: gap.map(|(_, gap)| gap),
+        }
+    }
+}

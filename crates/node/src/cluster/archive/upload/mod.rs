@@ -1,0 +1,200 @@
+//! Continuous uploads. Each copy does them while it leads.
+//!
+//! | file | job |
+//! |---|---|
+//! | `lead.rs` | gets entries and states from the event loop, within one epoch |
+//! | `tail.rs` | keeps the entries that wait for their upload |
+//! | `takeover.rs` | finds the place at which a new leader goes on |
+//! | `uploader.rs` | uploads pieces and bases when they are due |
+//! | `retention.rs` | deletes what no moment in the window needs |
+//! | `registrar.rs` | keeps the inventory, on the leader of the catalog |
+
+mod lead;
+mod registrar;
+mod retention;
+mod tail;
+mod takeover;
+mod uploader;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use quorate_cluster::{CopyId, Health, Keeper, LogId};
+use quorate_core::{Durability, Policy, Position, RoleKind};
+use quorate_host::engine::ArchiveStatus;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{sleep, timeout};
+use tracing::Instrument;
+
+use self::lead::Lead;
+use super::Archive;
+use super::format::OBJECT_BYTES;
+use crate::cluster::machine::AnyMachine;
+use crate::cluster::typed::Typed;
+use crate::cluster::view::{RETRY_AFTER, View};
+use crate::embedded::Asker;
+use crate::runtime::tasks::spawn;
+use crate::runtime::{BoxFuture, lock};
+use crate::{ClusterConfig, Node};
+
+/// Number of the pieces and listings that a host has under way.
+const REQUESTS_MAX: usize = 16;
+/// The same for bases. Each may hold a copy of its state.
+const BASES_MAX: usize = 2;
+/// Time for the last uploads of a host that stops.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The part of a host that uploads.
+pub(in crate::cluster) struct Archiver {
+    pub(super) archive: Archive,
+    views: watch::Receiver<View>,
+    driver: OnceLock<Asker<Typed>>,
+    leads: Mutex<BTreeMap<CopyId, Arc<Lead>>>,
+    piece_bytes: u64,
+    /// A permit for each byte that the tails of all logs may hold.
+    memory: Arc<Semaphore>,
+    requests: Semaphore,
+    bases: Arc<Semaphore>,
+    /// Only one log at a time lists all its objects.
+    retention: Semaphore,
+    /// Each task holds a receiver, and ends at `true`.
+    stop: watch::Sender<bool>,
+}
+
+impl Archiver {
+    pub(in crate::cluster) fn of(
+        config: &ClusterConfig,
+        views: &watch::Receiver<View>,
+    ) -> Option<Arc<Self>> {
+        let budget = config.host.node.replica.budget.total;
+        Some(Arc::new(Self {
+            archive: config.archive.clone()?,
+            views: views.clone(),
+            driver: OnceLock::new(),
+            leads: Mutex::default(),
+            piece_bytes: OBJECT_BYTES.min(budget / 8 / REQUESTS_MAX as u64),
+            memory: Semaphore::new(((budget / 16) as usize).min(Semaphore::MAX_PERMITS)).into(),
+            requests: Semaphore::new(REQUESTS_MAX),
+            bases: Semaphore::new(BASES_MAX).into(),
+            retention: Semaphore::new(1),
+            stop: watch::Sender::new(false),
+        }))
+    }
+
+    /// Takes the way to the keeper, before that opens any copy.
+    pub(in crate::cluster) fn connect(&self, driver: Asker<Typed>) {
+        self.driver.get_or_init(|| driver);
+    }
+
+    /// Uploads a copy whenever it leads, until it ends.
+    pub(in crate::cluster) fn follow(
+        self: Arc<Self>,
+        id: CopyId,
+        node: &Node<AnyMachine>,
+        policy: Policy,
+        build: Option<String>,
+    ) {
+        if policy.durability == Durability::Memory {
+            return;
+        }
+        let node = node.clone();
+        Arc::clone(&self).spawn(Box::pin(async move {
+            tokio::select! {
+                biased;
+                _ = node.stopped() => {}
+                _ = self.follow_leads(id, &node, build) => {}
+            }
+            // The copy may have been opened again by now.
+            let mut leads = lock(&self.leads);
+            if leads
+                .get(&id)
+                .is_some_and(|lead| Arc::ptr_eq(&lead.node.handle, &node.handle))
+            {
+                leads.remove(&id);
+            }
+        }));
+    }
+
+    async fn follow_leads(
+        self: &Arc<Self>,
+        id: CopyId,
+        node: &Node<AnyMachine>,
+        build: Option<String>,
+    ) -> Option<()> {
+        let mut leadership = node.leadership();
+        loop {
+            let leads = leadership.wait_for(|now| now.role == RoleKind::Leader);
+            let epoch = leads.await.ok()?.epoch;
+            let lead = Lead::begin(self, id, node.clone(), epoch);
+            lock(&self.leads).insert(id, Arc::clone(&lead));
+            // A task of its own, which uploads the last entries while the next lead begins.
+            self.spawn(match id {
+                CopyId::CATALOG => Box::pin(registrar::run(Arc::clone(self), Arc::clone(&lead))),
+                _ => Box::pin(uploader::run(
+                    Arc::clone(self),
+                    Arc::clone(&lead),
+                    id,
+                    build.clone(),
+                )),
+            });
+            lead.ended().await;
+            lock(&self.leads).remove(&id);
+            // The published role follows a moment later.
+            let _ = timeout(RETRY_AFTER, leadership.changed()).await;
+        }
+    }
+
+    fn spawn(&self, work: BoxFuture<'static, ()>) {
+        let mut stop = self.stop.subscribe();
+        let task = async move {
+            tokio::select! {
+                biased;
+                _ = stop.wait_for(|has_stopped| *has_stopped) => {}
+                () = work => {}
+            }
+        };
+        spawn(task.in_current_span());
+    }
+
+    /// Waits after so many failures in a row.
+    async fn pause(&self, failures: u32) {
+        let pause = Duration::from_millis(100) * 2_u32.pow(failures.min(6));
+        sleep(pause.min(self.archive.interval.max(Duration::from_secs(1)))).await;
+    }
+
+    /// Uploads a log at once, if this host leads it and has not archived this index.
+    pub(in crate::cluster) fn hasten(&self, log: LogId, upto: Position) {
+        let copies = CopyId::new(log, 0)..=CopyId::new(log, u32::MAX);
+        for (_, lead) in lock(&self.leads).range(copies) {
+            lead.hasten(upto);
+        }
+    }
+
+    pub(in crate::cluster) fn status(&self, id: CopyId) -> ArchiveStatus {
+        let leads = lock(&self.leads);
+        leads
+            .get(&id)
+            .map(|lead| lead.status(self.archive.patience()))
+            .unwrap_or_default()
+    }
+
+    /// Waits a while for the last uploads of the stopped copies, and ends all tasks.
+    pub(in crate::cluster) async fn stop(&self) {
+        if timeout(STOP_TIMEOUT, self.stop.closed()).await.is_err() {
+            tracing::warn!("stopping before all is archived: the next leaders upload the rest");
+        }
+        self.stop.send_replace(true);
+        self.stop.closed().await;
+    }
+}
+
+/// Returns the health with the latest progress of the archive, for which the keeper computes no
+/// new view.
+pub(in crate::cluster) fn health_of(keeper: &Keeper) -> Arc<Health> {
+    let mut health = keeper.view();
+    for log in &mut Arc::make_mut(&mut health).logs {
+        log.archived = keeper.archived(log.id);
+    }
+    health
+}

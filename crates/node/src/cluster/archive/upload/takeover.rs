@@ -1,0 +1,196 @@
+//! The beginning of a series: the last object that fits the leader's log.
+
+use std::time::Duration;
+
+use quorate_core::{EntryStamp, Epoch, Position, Timestamp};
+use tokio::time::sleep;
+
+use super::lead::Look;
+use super::uploader::{Cursor, LastBase, PIECES_MAX, Uploader};
+use crate::archive::format::OBJECT_BYTES;
+use crate::archive::format::chain::Chain;
+use crate::archive::format::name::{Object, Series};
+use crate::archive::moment::before;
+use crate::archive::{ArchiveError, Point, Result};
+
+/// Time in which a former leader usually uploads its last entries.
+const HANDOVER: Duration = Duration::from_secs(2);
+
+/// Comparison of an archived entry with the leader's entry at that index.
+#[derive(PartialEq, Eq)]
+enum Match {
+    Same,
+    Differs,
+    /// The leader no longer has it.
+    Unknown,
+}
+
+/// Result of one listing.
+struct Found {
+    cursor: Cursor,
+    /// `true` if pieces can follow without a base.
+    is_seamless: bool,
+    /// `true` if the cursor is behind all that the archive has.
+    is_at_end: bool,
+}
+
+impl Uploader {
+    /// Lists the archive, and uploads a base unless pieces can follow what is there. `None` if that
+    /// is needed, and the lead has ended.
+    pub(super) async fn take_over(&self) -> Result<Option<Cursor>> {
+        // A busy log has many objects, and a base among its last pieces.
+        let recent = self.archiver.archive.interval * (PIECES_MAX + PIECES_MAX / 10);
+        let mut found = self.find_end(Some(recent)).await?;
+        if !(found.is_seamless && found.is_at_end) {
+            if found.cursor.series.link.is_some() {
+                sleep(HANDOVER).await;
+            }
+            found = self.find_end(None).await?;
+        }
+        let mut cursor = found.cursor;
+        if cursor.series.link.is_none() {
+            let _turn = self.archiver.requests.acquire().await;
+            self.description
+                .put(&self.archiver.archive.store, &self.folder)
+                .await?;
+            found.is_seamless = self.lead.page(Position(1)).await?.is_some();
+        }
+        if !found.is_seamless && self.lead.has_ended() {
+            return Ok(None);
+        } else if !found.is_seamless {
+            self.begin_with_base(&mut cursor).await?;
+        }
+        Ok(Some(cursor))
+    }
+
+    async fn begin_with_base(&self, cursor: &mut Cursor) -> Result<()> {
+        // A restored state has the log time of its origin, at which its name meant another log.
+        if cursor.series.link.is_none() {
+            self.lead.node.touch().await?;
+        }
+        let _turn = self.archiver.bases.acquire().await;
+        let (look, snapshot) = self.lead.copy().await?;
+        self.lead.release(look.last.position);
+        cursor.base = Some(
+            self.upload_base(cursor.series, &look, snapshot, true)
+                .await?,
+        );
+        let (after, before) = (cursor.end.position, look.last.position);
+        if cursor.series.link.is_some() && after.next() < before {
+            tracing::warn!(log = self.description.name, %after, %before, "the archive has a gap");
+            self.lead.on_gap(after, before);
+        }
+        cursor.end = look.last;
+        cursor.pieces = 0;
+        cursor.bytes = 0;
+        cursor.has_objects = true;
+        self.lead.on_archived(look.last, look.at);
+        Ok(())
+    }
+
+    /// Lists all objects, or those that are at most so much older than the last entry.
+    async fn find_end(&self, age_max: Option<Duration>) -> Result<Found> {
+        let now = if self.lead.has_ended() {
+            Timestamp::ZERO
+        } else {
+            self.lead.now().await?
+        };
+        let look = self.lead.look().await?;
+        let since = age_max.map_or(Timestamp::ZERO, |age| before(look.last.time, age));
+        let turn = self.archiver.requests.acquire().await;
+        let listed = self
+            .archiver
+            .archive
+            .store
+            .objects(&self.folder, since)
+            .await?;
+        drop(turn);
+        if listed
+            .iter()
+            .any(|object| object.series.id.epoch > self.lead.epoch)
+        {
+            return Err(ArchiveError::Refused(
+                "it has entries of a later leader. If all disks were set back, use another \
+                 directory or prefix"
+                    .to_owned(),
+            ));
+        }
+        let chain = Chain::of(&listed);
+        let mut kept: Vec<Object> = chain
+            .stretches()
+            .iter()
+            .flat_map(|stretch| stretch.objects)
+            .copied()
+            .collect();
+        let mut is_seamless = false;
+        while let Some(last) = kept.last() {
+            let matched = self.compare(last, &look).await?;
+            is_seamless = matched == Match::Same;
+            // What was not compared has to end before the next base, or pieces could follow it.
+            if is_seamless || (matched == Match::Unknown && last.last.position < look.last.position)
+            {
+                break;
+            }
+            kept.pop();
+        }
+        let series = Series::new(
+            self.lead.epoch,
+            now.max(look.last.time),
+            &listed,
+            kept.last(),
+        );
+        let cursor = cursor_behind(&kept, series);
+        Ok(Found {
+            is_at_end: chain.last() == Some(cursor.end),
+            cursor,
+            is_seamless,
+        })
+    }
+
+    async fn compare(&self, object: &Object, look: &Look) -> Result<Match> {
+        let Point { position, time } = object.last;
+        if position > look.last.position {
+            return Ok(Match::Differs);
+        }
+        let own = if position == look.last.position {
+            EntryStamp {
+                epoch: look.epoch,
+                time: look.last.time,
+            }
+        } else {
+            let page = self.lead.page(position.next()).await?;
+            page.map(|page| page.entries.before).unwrap_or_default()
+        };
+        if object.is_saved()
+            || own.epoch == Epoch::default()
+            || (own.time == Timestamp::ZERO && time != own.time)
+        {
+            return Ok(Match::Unknown);
+        }
+        // Two primaries can write in the same millisecond, so the entry must be the uploader's own.
+        // Consensus has no rivals, and Multi-Paxos gives one entry different epochs.
+        let is_same =
+            own.time == time && (self.has_consensus || own.epoch == object.series.id.epoch);
+        Ok(if is_same { Match::Same } else { Match::Differs })
+    }
+}
+
+fn cursor_behind(kept: &[Object], series: Series) -> Cursor {
+    let pieces = kept.iter().rev().take_while(|object| object.is_piece());
+    let base = kept.iter().rev().find_map(|object| {
+        let base = object.base()?;
+        Some(LastBase {
+            time: object.last.time,
+            bytes: u64::from(base.parts) * OBJECT_BYTES + object.bytes,
+            rules: base.rules,
+        })
+    });
+    Cursor {
+        series,
+        end: kept.last().map(|object| object.last).unwrap_or_default(),
+        base,
+        pieces: pieces.clone().count() as u32,
+        bytes: pieces.map(|object| object.bytes).sum(),
+        has_objects: false,
+    }
+}

@@ -1,0 +1,300 @@
+//! The task that uploads one log for one lead.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use object_store::path::Path;
+use quorate_cluster::CopyId;
+use quorate_core::{SnapshotSource, Timestamp};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::Archiver;
+use super::lead::{Lead, Look};
+use super::retention::{self, Verdict};
+use crate::archive::format::base::{Form, Head, Upload};
+use crate::archive::format::inventory::{Description, Key};
+use crate::archive::format::name::{Content, Series};
+use crate::archive::moment::before;
+use crate::archive::{ArchiveError, Moment, Point, Result};
+use crate::cluster::view::View;
+use crate::runtime::BoxFuture;
+use crate::runtime::system::random;
+use crate::runtime::tasks::spawn_blocking;
+
+/// Number of pieces after which a base follows, so that a restore needs few requests.
+pub(super) const PIECES_MAX: u32 = 1000;
+/// Size of the pieces that outweigh any smaller base. Otherwise a base would follow each piece.
+const PIECE_BYTES_MIN: u64 = 64 << 20;
+/// Time for the last uploads of a lead. Those of a dropped log are in no other place.
+const LINGER: Duration = Duration::from_secs(600);
+
+/// End of the archive of a log, as its uploader knows it.
+pub(super) struct Cursor {
+    pub(super) series: Series,
+    pub(super) end: Point,
+    pub(super) base: Option<LastBase>,
+    /// Number of the pieces behind that base.
+    pub(super) pieces: u32,
+    /// Their size.
+    pub(super) bytes: u64,
+    /// `true` once the series has an object.
+    pub(super) has_objects: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct LastBase {
+    pub(super) time: Timestamp,
+    pub(super) bytes: u64,
+    pub(super) rules: u32,
+}
+
+pub(super) struct Uploader {
+    pub(super) archiver: Arc<Archiver>,
+    pub(super) lead: Arc<Lead>,
+    pub(super) folder: Path,
+    pub(super) description: Description,
+    pub(super) has_consensus: bool,
+    build: Option<String>,
+    /// The upload of a base, beside which pieces go on.
+    base: JoinSet<Result<LastBase>>,
+    sweep: JoinSet<Result<Verdict>>,
+    sweep_at: Instant,
+}
+
+/// Uploads a log from the moment at which it serves, until the last entry of the lead.
+pub(super) async fn run(
+    archiver: Arc<Archiver>,
+    lead: Arc<Lead>,
+    id: CopyId,
+    build: Option<String>,
+) {
+    let find = |view: &View| {
+        let log = view.catalog.log_of(id)?;
+        let key = Key::of(id.log, log)?;
+        view.serving
+            .get(&id)
+            .filter(|copy| copy.history == key.history)?;
+        Some((key.folder(view.cluster?), log.clone()))
+    };
+    let mut views = archiver.views.clone();
+    let found = tokio::select! {
+        biased;
+        view = views.wait_for(|view| find(view).is_some()) => view.ok().and_then(|view| find(&view)),
+        () = lead.ended() => None,
+    };
+    let Some((folder, log)) = found else { return };
+    // At a random time, so that it also comes for logs whose leaders change often.
+    let first_sweep = retention::period(&archiver.archive) / 1000 * (random() % 1000) as u32;
+    let uploader = Uploader {
+        archiver,
+        lead: Arc::clone(&lead),
+        folder,
+        description: Description::of(&log),
+        has_consensus: log.policy.protocol.is_consensus(),
+        build,
+        base: JoinSet::new(),
+        sweep: JoinSet::new(),
+        sweep_at: Instant::now() + first_sweep,
+    };
+    let lingered = async {
+        lead.ended().await;
+        sleep(LINGER).await;
+    };
+    tokio::select! {
+        biased;
+        () = uploader.run() => {}
+        () = lingered => tracing::warn!(log = log.name, "a former leader gives its last uploads up"),
+    }
+}
+
+impl Uploader {
+    async fn run(mut self) {
+        let mut cursor = None;
+        let mut failures = 0;
+        loop {
+            let is_last = self.lead.has_ended();
+            self.lead.on_work();
+            match Box::pin(self.catch_up(&mut cursor)).await {
+                Ok(()) if is_last => return,
+                Ok(()) => {
+                    failures = 0;
+                    if let Some(end) = cursor.take() {
+                        cursor = self.wait(end).await;
+                    }
+                }
+                Err(error) => {
+                    let is_of_store =
+                        matches!(error, ArchiveError::Store(_) | ArchiveError::TimedOut);
+                    if is_last && !is_of_store {
+                        return;
+                    } else if is_of_store || !self.lead.has_ended() {
+                        self.lead.on_failure(&self.description.name, &error);
+                    }
+                    // Until the series has an object, a deposed leader may delete what it links to.
+                    cursor.take_if(|cursor| !cursor.has_objects);
+                    self.archiver.pause(failures).await;
+                    failures += 1;
+                }
+            }
+        }
+    }
+
+    /// Uploads all that is applied now. It leaves no cursor if entries are gone.
+    async fn catch_up(&mut self, place: &mut Option<Cursor>) -> Result<()> {
+        if place.is_none() {
+            self.base = JoinSet::new();
+            *place = self.take_over().await?;
+        }
+        let Some(cursor) = place else { return Ok(()) };
+        let is_due = self.is_base_due(cursor) && !self.lead.has_ended();
+        let turn = is_due.then(|| Arc::clone(&self.archiver.bases).try_acquire_owned().ok());
+        let (look, base) = match turn.flatten() {
+            Some(turn) => {
+                let (look, snapshot) = self.lead.copy().await?;
+                (look, Some((snapshot, turn)))
+            }
+            None => (self.lead.look().await?, None),
+        };
+        while cursor.end.position < look.last.position {
+            if !self.upload_piece(cursor, &look).await? {
+                *place = None;
+                return Ok(());
+            }
+        }
+        self.lead.on_archived(cursor.end, look.at);
+        // Only now, so that no crash leaves a gap before the base.
+        if let Some((snapshot, turn)) = base {
+            let upload = self.upload_base(cursor.series, &look, snapshot, false);
+            self.base.spawn(async move {
+                let _turn = turn;
+                upload.await
+            });
+            cursor.base = None;
+            cursor.pieces = 0;
+            cursor.bytes = 0;
+        }
+        Ok(())
+    }
+
+    /// Uploads the next entries. Returns `false` if they are gone.
+    async fn upload_piece(&self, cursor: &mut Cursor, look: &Look) -> Result<bool> {
+        let _turn = self.archiver.requests.acquire().await;
+        let Some(mut piece) = self.lead.page(cursor.end.position.next()).await? else {
+            return Ok(false);
+        };
+        let mut weight = piece.entries.weight();
+        // With some slack, so that a full tail is one piece.
+        while weight < self.archiver.piece_bytes / 4 * 5
+            && piece.entries.last() < look.last.position
+            && let Some(page) = self.lead.page(piece.entries.last().next()).await?
+        {
+            weight += page.entries.weight();
+            piece.append(page);
+        }
+        piece.end_at(Moment::Index(look.last.position));
+        let last = piece.last_behind(cursor.end);
+        let first = Point::new(piece.first(), piece.times().next().unwrap_or(last.time));
+        piece.head.digest = look.digest.filter(|_| last.position == look.last.position);
+        piece.head.build.clone_from(&self.build);
+        let body = spawn_blocking(move || piece.encode()).await?;
+        let bytes: usize = body.iter().map(bytes::Bytes::len).sum();
+        let path = cursor
+            .series
+            .object(last, Content::Piece(first))
+            .path(&self.folder);
+        self.archiver.archive.store.put(&path, body).await?;
+        self.lead.release(last.position);
+        cursor.end = last;
+        cursor.pieces += 1;
+        cursor.bytes += bytes as u64;
+        cursor.has_objects = true;
+        Ok(true)
+    }
+
+    pub(super) fn upload_base(
+        &self,
+        series: Series,
+        look: &Look,
+        snapshot: Box<dyn SnapshotSource>,
+        follows_gap: bool,
+    ) -> BoxFuture<'static, Result<LastBase>> {
+        let head = Head {
+            form: Form::Replica(look.epoch),
+            digest: look.digest,
+        };
+        let mut upload = Upload::new(
+            &self.archiver.archive.store,
+            &self.folder,
+            series,
+            look.last,
+            head,
+        );
+        let rules = self.rules(look.version);
+        let time = look.last.time;
+        upload.base.rules = rules;
+        upload.base.follows_gap = follows_gap;
+        Box::pin(async move {
+            let bytes = upload.send(snapshot, &|_| ()).await?;
+            Ok(LastBase { time, bytes, rules })
+        })
+    }
+
+    fn rules(&self, version: u16) -> u32 {
+        crc32c::crc32c_append(
+            version.into(),
+            self.build.as_deref().unwrap_or_default().as_bytes(),
+        )
+    }
+
+    fn is_base_due(&self, cursor: &Cursor) -> bool {
+        let version = self.lead.node.handle.version.load(Ordering::Relaxed);
+        let is_outdated = |base: LastBase| {
+            cursor.pieces >= PIECES_MAX
+                || cursor.bytes > base.bytes.max(PIECE_BYTES_MIN)
+                // A later program may be unable to run the commands before a switch.
+                || base.rules != self.rules(version)
+                // Only a later base lets old data expire.
+                || base.time < before(cursor.end.time, self.archiver.archive.window / 2)
+        };
+        self.base.is_empty() && cursor.base.is_none_or(is_outdated)
+    }
+
+    /// Waits until an upload is due. Returns no cursor if the archive does not reach it any more.
+    async fn wait(&mut self, mut cursor: Cursor) -> Option<Cursor> {
+        let interval = self.archiver.archive.interval;
+        let mut base_at = Instant::now() + interval;
+        let log = &self.description.name;
+        loop {
+            let base = self.is_base_due(&cursor).then_some(base_at);
+            let due = self.lead.due(interval).into_iter().chain(base).min();
+            tokio::select! {
+                biased;
+                () = self.lead.ended() => return Some(cursor),
+                Some(Ok(uploaded)) = self.base.join_next(), if !self.base.is_empty() => {
+                    base_at = Instant::now() + interval;
+                    cursor.base = uploaded
+                        .inspect_err(|error| tracing::warn!(log, %error, "cannot archive a base"))
+                        .ok();
+                }
+                Some(Ok(verdict)) = self.sweep.join_next(), if !self.sweep.is_empty() => match verdict {
+                    Ok(Verdict::Sound) => {}
+                    Ok(Verdict::DamagedBase) => cursor.base = None,
+                    Ok(Verdict::Broken) => {
+                        self.lead.on_loss();
+                        return None;
+                    }
+                    Err(error) => tracing::warn!(log, %error, "cannot delete expired objects"),
+                },
+                () = sleep_until(self.sweep_at), if self.sweep.is_empty() => {
+                    self.sweep_at = Instant::now() + retention::period(&self.archiver.archive);
+                    let sweep = self.sweep_behind(&cursor);
+                    self.sweep.spawn(sweep);
+                }
+                () = sleep_until(due.unwrap_or(base_at)), if due.is_some() => return Some(cursor),
+                () = self.lead.news.notified() => {}
+            }
+        }
+    }
+}
