@@ -26,6 +26,7 @@ const TOOLS: Names = &[
     "quorate-load",
     "quorate-netsim",
     "quorate-runtime-sim",
+    "quorate-s3-test",
     "quorate-shard-sim",
     "quorate-switch",
     "quorate-test-kit",
@@ -81,7 +82,7 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
             &[],
         ),
         // They use only what any other program has.
-        "quorate-tutorial" | "quorate-sqlite" => (&["quorate"], &[]),
+        "quorate-tutorial" | "quorate-sqlite" | "quorate-s3-test" => (&["quorate"], &[]),
         // Its tests share files with those of the node.
         "quorate-runtime-sim" => (
             &["quorate"],

@@ -47,6 +47,7 @@
 //! | run logs in a program | `node` | `node` | `quorate-node` |
 //! | choose their protocols at run time, or let a `Cluster` place them | `node` | `policy` | `quorate-node` |
 //! | read the catalog of a cluster | `cluster` | `policy` | `quorate-cluster` |
+//! | restore any moment, from S3 or a directory | `archive` | `archive` | `quorate-node` |
 //! | test your program under faults, from a seed | `simulation` | `simulation` | `quorate-node` |
 //! | serve its metrics to Prometheus | `node` | `metrics` | `quorate-node` |
 //! | use the journal and snapshots alone | `journal` | `node` | `quorate-journal` |

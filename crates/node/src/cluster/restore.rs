@@ -183,6 +183,8 @@ impl Cluster {
             self.check_replaceable(&log)
                 .await
                 .map_err(ClusterError::Refused)?;
+            #[cfg(feature = "archive")]
+            self.archive_before_drop(&log.name).await;
             restore.former = Some(former);
             let used = self
                 .ask(move |driver| driver.keeper().highest_index(former))

@@ -31,7 +31,7 @@ fn leader(world: &mut Simulation) -> u64 {
 )]
 fn archive_follows_the_new_primary_while_the_deposed_one_uploads_on() {
     simulate(0..12, |world| {
-        let archive = archive_in(&start(world, 3, "primary-backup/push/one"));
+        let archive = archive_in(&start(world, 3, "primary-backup/push/one/local"));
         let old = leader(world);
         let new = old % 3 + 1;
         let client = world.on(old, async |cluster| {
@@ -159,7 +159,7 @@ fn absent_store_holds_up_no_write_and_the_health_tells_of_the_archive() {
             for id in 0..100 {
                 log.execute(&(id, "a".repeat(100_000))).await?;
             }
-            sleep(20 * SECOND).await;
+            sleep(22 * SECOND).await;
             let health = cluster.health().await;
             assert_eq!(health.logs[0].archived.unwrap().position, before);
             assert!(

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use quorate_cluster::CopyId;
 use quorate_core::{
-    EntryStamp, Epoch, Position, ReadLevel, RequestError, RoleKind, SnapshotSource, StateMachine,
-    Timestamp,
+    EntryStamp, Epoch, Policy, Position, ReadLevel, RequestError, RoleKind, SnapshotSource,
+    StateMachine, Timestamp,
 };
 use quorate_host::engine::ArchiveStatus;
 use tokio::sync::{Notify, oneshot, watch};
@@ -220,11 +220,14 @@ impl Lead {
     }
 
     /// Waits until all that former leaders have committed is applied, and returns the log time.
-    pub(super) async fn now(&self) -> Result<Timestamp> {
-        Ok(self
-            .node
-            .read_in_time(ReadLevel::Linearizable, |_, _, now| now)
-            .await?)
+    pub(super) async fn now(&self, policy: Policy) -> Result<Timestamp> {
+        // A primary that acknowledges alone has to upload alone, too.
+        let options = if policy.keeps_acknowledged() {
+            ReadLevel::Linearizable.into()
+        } else {
+            ReadLevel::Local.after(self.node.look(|copy| copy.log.last))
+        };
+        Ok(self.node.read_in_time(options, |_, _, now| now).await?)
     }
 
     /// Returns the present state, or the last one of a lead that has ended.

@@ -35,11 +35,12 @@ impl Uploader {
         let archiver = Arc::clone(&self.archiver);
         let lead = Arc::clone(&self.lead);
         let folder = self.folder.clone();
+        let policy = self.policy;
         let Cursor { series, end, .. } = *cursor;
         Box::pin(async move {
             let _turn = archiver.retention.acquire().await;
             let Archive { store, window, .. } = &archiver.archive;
-            let oldest = before(lead.now().await?, *window);
+            let oldest = before(lead.now(policy).await?, *window);
             let listed = store.objects(&folder, Timestamp::ZERO).await?;
             let chain = Chain::of(&listed);
             let is_deposed = listed.iter().any(|object| object.series.id > series.id);

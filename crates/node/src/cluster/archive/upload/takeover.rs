@@ -93,7 +93,7 @@ impl Uploader {
         let now = if self.lead.has_ended() {
             Timestamp::ZERO
         } else {
-            self.lead.now().await?
+            self.lead.now(self.policy).await?
         };
         let look = self.lead.look().await?;
         let since = age_max.map_or(Timestamp::ZERO, |age| before(look.last.time, age));
@@ -169,8 +169,8 @@ impl Uploader {
         }
         // Two primaries can write in the same millisecond, so the entry must be the uploader's own.
         // Consensus has no rivals, and Multi-Paxos gives one entry different epochs.
-        let is_same =
-            own.time == time && (self.has_consensus || own.epoch == object.series.id.epoch);
+        let is_same = own.time == time
+            && (self.policy.protocol.is_consensus() || own.epoch == object.series.id.epoch);
         Ok(if is_same { Match::Same } else { Match::Differs })
     }
 }

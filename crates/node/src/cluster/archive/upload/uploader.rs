@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use object_store::path::Path;
 use quorate_cluster::CopyId;
-use quorate_core::{SnapshotSource, Timestamp};
+use quorate_core::{Policy, SnapshotSource, Timestamp};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -55,7 +55,7 @@ pub(super) struct Uploader {
     pub(super) lead: Arc<Lead>,
     pub(super) folder: Path,
     pub(super) description: Description,
-    pub(super) has_consensus: bool,
+    pub(super) policy: Policy,
     build: Option<String>,
     /// The upload of a base, beside which pieces go on.
     base: JoinSet<Result<LastBase>>,
@@ -92,7 +92,7 @@ pub(super) async fn run(
         lead: Arc::clone(&lead),
         folder,
         description: Description::of(&log),
-        has_consensus: log.policy.protocol.is_consensus(),
+        policy: log.policy,
         build,
         base: JoinSet::new(),
         sweep: JoinSet::new(),
