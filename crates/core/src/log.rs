@@ -202,9 +202,10 @@ pub trait ReplicatedLog: Sized {
     }
 
     /// Returns the weight of the entries that this member would write again if it became the leader.
+    /// `None` if its protocol never does that.
     #[doc(hidden)]
-    fn rewritten_bytes(&self) -> u64 {
-        0
+    fn rewritten_bytes(&self) -> Option<u64> {
+        None
     }
 
     /// Returns the progress of the other members. Empty if this member does not lead.

@@ -88,7 +88,11 @@ impl<D: Disk> Journal<D> {
         if self.reserve != Reserve::Wanted || !has_closed {
             return Ok(());
         }
-        match self.disk.create(RESERVE, self.config.segment_bytes / 4 * 3) {
+        let bytes = self.config.segment_bytes / 4 * 3;
+        if self.disk.check_headroom(bytes).is_err() {
+            return Ok(());
+        }
+        match self.disk.create(RESERVE, bytes) {
             // The file may hold a part of the space.
             Err(error) if is_exhausted(&error) => return self.discard(RESERVE).map(drop),
             created => created.at("create", RESERVE)?,

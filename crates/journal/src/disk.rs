@@ -31,6 +31,21 @@ pub trait Disk: Clone {
 
     /// Makes all previous creations, renames and removals survive a crash.
     fn sync_dir(&self) -> io::Result<()>;
+
+    /// Returns the free space in bytes, or `None` if it is unknown.
+    #[doc(hidden)]
+    fn free_bytes(&self) -> Option<u64> {
+        None
+    }
+
+    /// Asks if a file that can wait may take so many more bytes.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::StorageFull`] if other files need that space.
+    #[doc(hidden)]
+    fn check_headroom(&self, _bytes: u64) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Open file.

@@ -156,6 +156,10 @@ impl Disk for FileDisk {
     fn sync_dir(&self) -> io::Result<()> {
         system::sync_dir(&self.writable()?.dir)
     }
+
+    fn free_bytes(&self) -> Option<u64> {
+        system::free_bytes(&self.lock.as_ref()?.dir)
+    }
 }
 
 impl DiskFile for File {

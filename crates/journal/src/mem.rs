@@ -274,6 +274,11 @@ impl Disk for MemDisk {
         state.sync_dir();
         Ok(())
     }
+
+    fn free_bytes(&self) -> Option<u64> {
+        let state = self.lock();
+        Some(state.capacity?.saturating_sub(state.used_by(|_| true)))
+    }
 }
 
 impl MemFile {

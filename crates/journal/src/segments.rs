@@ -221,7 +221,12 @@ impl<D: Disk> Segments<D> {
         let (bytes, step) = match std::mem::replace(&mut self.making, Making::No) {
             Making::No | Making::Refused => {
                 let bytes = self.next_bytes();
-                let begun = begin(disk, &self.owner, generation, bytes);
+                // A reduced segment frees a larger one.
+                let allowed = match self.reduced {
+                    Some(_) => Ok(()),
+                    None => disk.check_headroom(bytes),
+                };
+                let begun = allowed.and_then(|()| begin(disk, &self.owner, generation, bytes));
                 if let (Ok(file), Some(_)) = (&begun, &self.pages) {
                     // The zeros are never read.
                     file.bypass_cache();

@@ -84,6 +84,10 @@ impl<D: Disk> Disk for SlowDisk<D> {
         self.slowness.pass();
         self.disk.sync_dir()
     }
+
+    fn free_bytes(&self) -> Option<u64> {
+        self.disk.free_bytes()
+    }
 }
 
 /// File of a [`SlowDisk`].

@@ -357,6 +357,7 @@ impl JournalThread {
             free: spare.unwrap_or(self.shared.tail_free.load(Ordering::Relaxed)),
             queued,
             is_final: spare.is_none(),
+            disk_free: None,
         }
     }
 

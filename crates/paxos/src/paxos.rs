@@ -212,7 +212,7 @@ impl Paxos {
             }
             Message::Snapshot { ballot, offer } => {
                 if self.follow(now, from, ballot, out) {
-                    self.on_offer_of_leader(from, *offer, out);
+                    self.on_offer_of_leader(now, from, *offer, out);
                 }
             }
             Message::Gossip {
@@ -448,8 +448,8 @@ impl ReplicatedLog for Paxos {
         self.members.configuration()
     }
 
-    fn rewritten_bytes(&self) -> u64 {
-        self.acceptor.slots.open()
+    fn rewritten_bytes(&self) -> Option<u64> {
+        Some(self.acceptor.slots.open())
     }
 
     fn last_configuration(&self) -> Option<Configuration> {

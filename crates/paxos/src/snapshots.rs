@@ -2,12 +2,12 @@
 
 use quorate_core::{Configuration, Instant, NodeId, Output, Position, SnapshotMeta};
 
-use crate::Record;
 use crate::acceptor::Owed;
 use crate::ballot::POSITION_MAX;
 use crate::message::Offer;
 use crate::paxos::{Out, Paxos};
 use crate::role::Proposer;
+use crate::{Record, Value};
 
 impl Paxos {
     /// Delivers what the journal knows to be chosen, in the first step after a restart.
@@ -24,11 +24,35 @@ impl Paxos {
     ///
     /// An offer from before a restart may arrive before the first answer. The leader repeats it if the disk is in order. A new member
     /// has nothing to lose.
-    pub(crate) fn on_offer_of_leader(&mut self, from: NodeId, offer: Offer, out: &mut Out) {
+    pub(crate) fn on_offer_of_leader(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        offer: Offer,
+        out: &mut Out,
+    ) {
         if self.snapshots.reported || self.acceptor.durable() == Position::ZERO {
+            self.learn_last_noop(now, offer.meta, out);
             self.on_offer(from, offer, out);
         } else {
             self.answer(from, Owed::Accepted, out);
+        }
+    }
+
+    /// Delivers a no-op that this member holds, if the snapshot has nothing else that it lacks.
+    ///
+    /// On full disks, a log ends with a no-op. A restarted member does not know that it is chosen,
+    /// and has no room to fetch a snapshot for it.
+    fn learn_last_noop(&mut self, now: Instant, snapshot: SnapshotMeta, out: &mut Out) {
+        let slots = &self.acceptor.slots;
+        let next = slots.settled().next();
+        // The snapshot names the ballot that first proposed its last value, and a ballot has one
+        // value for each slot. That says nothing about earlier slots.
+        let is_chosen =
+            |value: Value| value.batch.is_noop() && value.born.epoch() == snapshot.epoch;
+        if next == snapshot.position && slots.run_at(next, next, u64::MAX).is_some_and(is_chosen) {
+            self.learner.learn(next.get(), next.next().get());
+            self.deliver(now, out);
         }
     }
 

@@ -97,3 +97,33 @@ fn pass_on(view: &View, source: &Vfs, pages: SyncSender<Written>) -> io::Result<
     target.diverted.get_or_init(|| pages);
     copy_view(view, source, &target)
 }
+
+#[test]
+fn pages_behind_the_lock_page_keep_their_place() -> Result<(), Box<dyn std::error::Error>> {
+    use std::io::{Seek, SeekFrom, Write};
+
+    const PAGE: usize = 1 << 16;
+    const PAGE_COUNT_AT: u64 = 28;
+    let folder = tempfile::tempdir()?;
+    let path = folder.path().join("db");
+    rusqlite::Connection::open(&path)?
+        .execute_batch("PRAGMA page_size = 65536; PRAGMA journal_mode = WAL; CREATE TABLE t (a)")?;
+    // SQLite also copies pages that no table uses, so a sparse file will do.
+    let pages = LOCK_PAGE / PAGE as u64 + 2;
+    let around = [1, 0, 2].map(|byte| vec![byte; PAGE]).concat();
+    let mut file = std::fs::File::options().write(true).open(&path)?;
+    file.seek(SeekFrom::Start(PAGE_COUNT_AT))?;
+    file.write_all(&u32::try_from(pages)?.to_be_bytes())?;
+    file.seek(SeekFrom::Start(LOCK_PAGE - PAGE as u64))?;
+    file.write_all(&around)?;
+
+    let checksums = DatabaseChecksums::of_file(&path)?;
+    let source = Vfs::new(path, checksums)?;
+    let view = crate::readers::Readers::new(Arc::clone(&source)).view()?;
+    let mut streamed = StreamedPages::new(view, source)?;
+    for _ in 0..pages - 3 {
+        streamed.read(PAGE)?;
+    }
+    assert!(streamed.read(4 * PAGE)? == around);
+    Ok(())
+}

@@ -438,7 +438,7 @@ impl ReplicatedLog for SwitchableLog {
         fn elects(&self) -> bool;
         fn too_far(&self) -> Option<Duration>;
         fn configuration(&self) -> &Configuration;
-        fn rewritten_bytes(&self) -> u64;
+        fn rewritten_bytes(&self) -> Option<u64>;
         fn last_configuration(&self) -> Option<Configuration>;
         fn write_ack(&self) -> WriteAck;
         fn largest_quorum(&self) -> Option<usize>;

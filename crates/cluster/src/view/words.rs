@@ -96,9 +96,10 @@ table! {
          many files are open",
         step: "add space on {hosts}, or raise the limit on open files there";
     Self::DiskExhausted => "disk_full", "the disk of {hosts} is full, and has no room for entries",
-        step: "add space on {hosts}, which takes no entries, not even deletes";
+        step: "add space on {hosts}, or drop a log that has a copy there",
+        server: "add space on {hosts}, which takes no entries, not even deletes";
     Self::DiskFull => "disk_full", "the disk of {hosts} is full",
-        step: "add space on {hosts}",
+        step: "add space on {hosts}, or drop a log that has a copy there",
         server: "add space on {hosts}, or delete keys while the log has a leader";
     Self::MemoryFull => "memory_full", "the memory of {hosts} is full",
         step: "remove data, or give {hosts} more memory",

@@ -31,7 +31,7 @@ macro_rules! forward_log {
         }
     };
     (@rewritten_bytes $log:tt) => {
-        fn rewritten_bytes(&self) -> u64 {
+        fn rewritten_bytes(&self) -> Option<u64> {
             $crate::ReplicatedLog::rewritten_bytes(&self.$log)
         }
     };

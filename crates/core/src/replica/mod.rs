@@ -237,6 +237,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.ask(clock, out);
         self.advance_time(clock, out);
         self.record_version(clock, out);
+        self.record_commit(clock, out);
         self.order_promotions(clock.now, out);
         self.tend_health(clock.now, out);
         self.fetch_on(clock.now, out);

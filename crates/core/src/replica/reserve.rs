@@ -6,31 +6,37 @@
 //!
 //! | free, of 32 parts | from then on |
 //! |---|---|
-//! | 11 | new commands are refused |
-//! | 9 | a copy that gets large commands stops taking entries. |
-//! | 6 | so does one that gets small commands |
+//! | 12 | new commands are refused |
+//! | 9 | a copy that gets commands stops taking entries |
 //! | 4 | all other copies do. Until then they elect leaders, change members, and serve reads |
 //! | 1 | so does the catalog. The rest is for votes |
+//!
+//! A log has no leader if it ends with commands that no quorum can store. So the less room is
+//! left, the fewer commands a log has under way: see [`LastSegment::share`].
 
+use core::time::Duration;
+
+use super::event::{Clock, Effects};
 use super::{Replica, ReplicaMessage};
 use crate::{
-    Batch, BatchKind, Instant, ReplicatedLog, RoleKind, SessionCall, StateMachine, VisitBatches,
+    Batch, BatchKind, Instant, Position, ReplicatedLog, RoleKind, SessionCall, StateMachine,
+    VisitBatches,
 };
 
 const PARTS: u64 = 32;
-const LEFT_BY_NEW_COMMANDS: u64 = 11;
-const LEFT_BY_LARGE_COMMANDS: u64 = 9;
-const LEFT_BY_SMALL_COMMANDS: u64 = 6;
+const LEFT_BY_NEW_COMMANDS: u64 = 12;
+/// More than the quarter that a small segment keeps from large records.
+const LEFT_BY_COMMANDS: u64 = 9;
 const LEFT_BY_ENTRIES: u64 = 4;
 const LEFT_BY_CATALOG: u64 = 1;
 /// Parts that a log takes in one iteration. Logs on other threads count on the same room meanwhile.
 const TURN: u64 = 2;
-/// Largest weight of small commands. The journal takes their record to the last.
+/// Number of logs that can use up their share of the room at once.
+const SHARES: u64 = 16;
+/// Weight that a new leader may always write again. It is enough for no-ops and a configuration.
 const SMALL_BYTES: u64 = 2 << 10;
-/// Size from which on a segment takes larger records that far. It keeps them from its last MiB.
-const GROWN_BYTES: u64 = 8 << 20;
-/// Bytes that commands leave to smaller ones, for each byte of their own.
-const LEFT_FOR_EACH_BYTE: u64 = 8;
+/// Time in which followers learn of a commit.
+const NOTICE_TIME: Duration = Duration::from_millis(100);
 
 /// The last segment whose space a journal has allocated, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +49,8 @@ pub struct LastSegment {
     pub queued: u64,
     /// `true` if the disk has no room for another.
     pub is_final: bool,
+    /// Free space on the disk. `None` if it is unknown.
+    pub disk_free: Option<u64>,
 }
 
 impl LastSegment {
@@ -55,18 +63,15 @@ impl LastSegment {
         self.free.saturating_sub(self.capacity / PARTS * parts_left)
     }
 
-    /// The larger commands are, the more they leave to smaller ones. A quiet log of Multi-Paxos
-    /// needs that to write its last commands again in an election.
-    fn room_for_commands(self, weight: u64) -> u64 {
-        let for_small = self.room(LEFT_BY_SMALL_COMMANDS);
-        let for_large = self.room(LEFT_BY_LARGE_COMMANDS);
-        if weight <= SMALL_BYTES {
-            for_small
-        } else if self.capacity < GROWN_BYTES {
-            for_large
-        } else {
-            for_large.max(for_small.saturating_sub(weight * LEFT_FOR_EACH_BYTE))
+    /// Returns the bytes of commands that one log may have under way.
+    ///
+    /// The leaders on other hosts count on the same room, and learn too late that it is gone.
+    pub fn share(self) -> u64 {
+        if self.is_final {
+            return self.room(LEFT_BY_NEW_COMMANDS) / SHARES;
         }
+        // Another program can fill the disk at any time, which leaves only this segment.
+        (self.disk_free.unwrap_or(u64::MAX) / SHARES).min(self.capacity / 2)
     }
 }
 
@@ -81,6 +86,10 @@ pub(super) struct Reserve {
     wanted: Option<u64>,
     /// Weight of the entries that voters have sent to this candidate.
     found: u64,
+    /// Log index of the last no-op that stores the commit index.
+    recorded: Position,
+    /// End of the log, and the time since which it is committed.
+    settled: Option<(Position, Instant)>,
 }
 
 impl Reserve {
@@ -88,7 +97,7 @@ impl Reserve {
     #[inline]
     pub(super) fn room_for_new_commands(&self) -> Option<u64> {
         let segment = self.segment.filter(|segment| segment.is_final)?;
-        Some(segment.room(LEFT_BY_NEW_COMMANDS))
+        Some(segment.share())
     }
 
     pub(super) const fn is_kept(&self) -> bool {
@@ -109,7 +118,7 @@ impl Reserve {
         if self.taken > 0 && needed > segment.capacity / PARTS * TURN {
             return false;
         }
-        let room = segment.room_for_commands(needed);
+        let room = segment.room(LEFT_BY_COMMANDS);
         if !segment.is_final {
             // The journal makes a larger segment for a record that exceeds this one.
             needed = needed.min(room / 2);
@@ -141,7 +150,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// [`Event::Room`](crate::Event::Room).
     pub fn leave_reserve(&mut self, now: Instant, segment: LastSegment) -> bool {
         let never_fits =
-            |weight: &u64| segment.is_final && *weight > segment.room_for_commands(*weight);
+            |weight: &u64| segment.is_final && *weight > segment.room(LEFT_BY_COMMANDS);
         // Such a leader refuses the commands, and goes on serving reads. No other could do more.
         let refuses = || self.leads() && self.disk_space(now).is_quorum_full;
         // A candidate that has given up would otherwise bid again and again, and keep others from it.
@@ -156,6 +165,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 .wanted
                 .filter(|weight| never_fits(weight) && !refuses()),
             found: if keeps_found { self.reserve.found } else { 0 },
+            ..self.reserve
         };
         self.reserve.wanted.is_none()
             && segment.room(LEFT_BY_ENTRIES) > 0
@@ -168,8 +178,37 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return true;
         };
         // The voters mostly have the same entries.
-        let weight = self.log.rewritten_bytes().max(self.reserve.found);
-        weight <= SMALL_BYTES || segment.queued + weight <= segment.room_for_commands(weight)
+        let weight = self
+            .log
+            .rewritten_bytes()
+            .unwrap_or(0)
+            .max(self.reserve.found);
+        weight <= SMALL_BYTES || segment.queued + weight <= segment.room(LEFT_BY_COMMANDS)
+    }
+
+    /// Ends a quiet log of Multi-Paxos with a no-op while a disk is full.
+    ///
+    /// A member stores its commit index only with its next record. Without one, it would have to
+    /// write the last commands again after a restart.
+    #[inline]
+    pub(super) fn record_commit(&mut self, clock: Clock, out: &mut Effects<L, S>) {
+        let last = self.leading.status.last;
+        let is_due = self.reserve.is_kept()
+            && self.leads()
+            && self.is_any_full()
+            && last != self.reserve.recorded
+            && self.log.rewritten_bytes() == Some(0);
+        if !is_due {
+            return;
+        }
+        self.reserve.settled.take_if(|(end, _)| *end != last);
+        let (_, since) = *self.reserve.settled.get_or_insert((last, clock.now));
+        if clock.now.since(since) >= NOTICE_TIME {
+            let noop = Batch::noop(self.log_time(clock));
+            if self.propose(clock, noop, out).is_none() {
+                self.reserve.recorded = last.next();
+            }
+        }
     }
 
     /// Takes the room for the entries of a message. Returns `false` if that has to wait.
@@ -204,22 +243,5 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Returns `true` if this iteration has taken any.
     pub const fn has_taken_room(&self) -> bool {
         self.reserve.taken > 0
-    }
-}
-
-#[test]
-fn commands_of_any_size_leave_room_for_those_of_a_third_of_it() {
-    for weight in [10_000, 100_000, 500_000] {
-        let capacity = 16 << 20;
-        let mut segment = LastSegment {
-            capacity,
-            free: capacity,
-            queued: 0,
-            is_final: true,
-        };
-        while weight <= segment.room_for_commands(weight) {
-            segment.free -= weight;
-        }
-        assert!(weight / 3 <= segment.room_for_commands(weight / 3));
     }
 }

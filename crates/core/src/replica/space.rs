@@ -5,6 +5,7 @@
 //! the leader, which all commands pass, keeps one rule: the commands that
 //! [add data](StateMachine::adds_data) and are not written yet fit into the *reserve* of each voter,
 //! a part of that file. Further ones wait. They are refused once a quorum needs a full disk.
+//! In a log that leaves the [last reserve](super::reserve) to others, all commands wait like that.
 //!
 //! Memory needs no reserve, but a stricter rule. A member applies whatever is committed, also if the
 //! others were a quorum without it. So the leader refuses such commands once any member is full.
@@ -115,7 +116,7 @@ struct Unwritten {
 #[derive(Debug)]
 struct Waiting {
     proposal: Proposal,
-    adds_data: bool,
+    needs_reserve: bool,
     until: Instant,
 }
 
@@ -230,7 +231,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
     }
 
-    fn is_any_full(&self) -> bool {
+    pub(super) fn is_any_full(&self) -> bool {
         let mut full = self.disks.told.iter().filter(|(_, report)| report.is_full);
         self.disks.is_full || full.any(|(id, _)| self.configuration().contains(*id))
     }
@@ -255,11 +256,21 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
     }
 
+    /// Returns `true` if a batch has to fit into the reserve of each voter.
+    fn needs_reserve(&self, batch: &Batch) -> bool {
+        if self.reserve.is_kept() {
+            has_commands(batch)
+        } else {
+            self.adds_data(batch)
+        }
+    }
+
     /// Returns the log index up to which the members that will take deletes have written the log.
     fn written(&self, now: Instant) -> Position {
         let status = self.leading.status;
         let written = status.committed.min(status.durable);
-        if !self.is_any_full() {
+        // If no quorum has space, written commands would otherwise use up a log's share for good.
+        if !self.is_any_full() || (self.reserve.is_kept() && self.disk_space(now).is_quorum_full) {
             return written;
         }
         // A member with a full disk helps to commit, but the others must do without it soon.
@@ -273,7 +284,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         quorum.map_or(written, |quorum| quorum.position(matched).min(written))
     }
 
-    /// Returns `true` if `batch` has to wait, provided that it adds data.
+    /// Returns `true` if `batch` has to wait, provided that it needs the reserve.
     fn exceeds_reserve(&self, now: Instant, batch: &Batch) -> bool {
         let Disks {
             told, unwritten, ..
@@ -332,7 +343,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         let waits = lacks_room
             || self.throttle.holds_back(now)
-            || (self.exceeds_reserve(now, batch) && self.adds_data(batch));
+            || (self.exceeds_reserve(now, batch) && self.needs_reserve(batch));
         if is_first && !waits {
             return self.decide(clock, &proposal, out);
         }
@@ -341,7 +352,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         self.disks.waiting_bytes += batch.bytes();
         self.disks.waiting.push_back(Waiting {
-            adds_data: self.adds_data(batch),
+            needs_reserve: self.needs_reserve(batch),
             // A refusal in time tells the client that nothing was done.
             until: now + self.config.request_timeout / 2,
             proposal,
@@ -368,7 +379,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             }
             let waits = lacks_room
                 || self.throttle.holds_back(now)
-                || (first.adds_data && self.exceeds_reserve(now, &first.proposal.batch));
+                || (first.needs_reserve && self.exceeds_reserve(now, &first.proposal.batch));
             if waits && now < first.until {
                 return;
             }
@@ -403,9 +414,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             info.quorum_full = space.is_quorum_full;
             info.voter_memory_full = space.is_voter_memory_full;
         }
-        let reserve = self.reserve.room_for_new_commands().or(self.disks.reserve);
         // Only a leader needs that of the others.
-        info.disk_reserve = reserve.filter(|_| !self.leads());
+        info.disk_reserve = self.disks.reserve.filter(|_| !self.leads());
     }
 
     pub(super) fn on_disks(&mut self, now: Instant, from: NodeId, info: &SenderInfo) {

@@ -57,8 +57,14 @@ pub trait Io {
     /// Returns the last segment of the journal, if commands have to leave a part of it to others.
     /// That takes the place of [`Self::has_reserve`].
     #[doc(hidden)]
-    fn shared_segment(&self) -> Option<quorate_core::LastSegment> {
+    fn shared_segment(&mut self, _now: Instant) -> Option<quorate_core::LastSegment> {
         None
+    }
+
+    /// Returns `true` if the state machine has files, and the disk is too full for them to grow.
+    #[doc(hidden)]
+    fn lacks_headroom(&self) -> bool {
+        false
     }
 
     /// Sends a message, at the latest with the next [`Self::flush`]. It may get lost.

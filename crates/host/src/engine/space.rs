@@ -18,6 +18,8 @@ use super::{Driver, Engine, SnapshotTask, Unsaved};
 pub(super) struct Space {
     /// Set while no further segment fits.
     pub(super) no_room: bool,
+    /// Set while the files of the state machine must not grow.
+    lacks_headroom: bool,
     /// Set while the log fills up, because the type of the state cannot decode its snapshots.
     pub(super) is_unstorable: bool,
     /// Set if its commands leave a part of the journal to others.
@@ -81,7 +83,8 @@ impl Space {
         self.undecodable.take_if(|failed| failed.newest != newest);
         self.is_unstorable = self.undecodable.is_some() && is_half_full;
         // Without a snapshot the log fills up, and then refuses deletes, too.
-        let is_full = self.no_room || (self.snapshot_failed.is_some() && is_half_full);
+        let is_full =
+            self.no_room || self.lacks_headroom || (self.snapshot_failed.is_some() && is_half_full);
         if std::mem::replace(&mut self.is_full, is_full) == is_full {
             return None;
         }
@@ -106,11 +109,14 @@ impl Space {
 impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
     /// Tells the replica and the operator about changes.
     pub(super) fn follow_space(&mut self, clock: Clock, driver: &mut impl Driver<L, S>) {
-        let segment = driver.io().shared_segment();
+        let segment = driver.io().shared_segment(clock.now);
         self.space.leaves_reserve = segment.is_some();
         let spare_bytes = driver.io().spare_bytes();
         self.space.no_room = spare_bytes.is_none();
-        if let Some(bytes) = spare_bytes.filter(|bytes| *bytes < u64::MAX) {
+        self.space.lacks_headroom = segment.is_some() && driver.io().lacks_headroom();
+        if let Some(segment) = segment {
+            self.replica.set_disk_reserve(segment.share());
+        } else if let Some(bytes) = spare_bytes.filter(|bytes| *bytes < u64::MAX) {
             self.replica.set_disk_reserve(bytes / 2);
         }
         let is_half_full = self.replica.status().bytes > self.config.budget.log / 2;

@@ -126,4 +126,12 @@ impl<D: Disk> Disk for LogDisk<D> {
     fn sync_dir(&self) -> io::Result<()> {
         self.all.disk.sync_dir()
     }
+
+    fn free_bytes(&self) -> Option<u64> {
+        self.all.disk.free_bytes()
+    }
+
+    fn check_headroom(&self, bytes: u64) -> io::Result<()> {
+        self.all.disk.check_headroom(bytes)
+    }
 }

@@ -18,6 +18,8 @@ use crate::{Disk, DiskFile};
 const SYNC_BYTES: u64 = 2 << 20;
 /// The same for a received snapshot. Each sync stops the transfer, and the member needs the snapshot more urgently than its journal.
 const RECEIVED_SYNC_BYTES: u64 = 16 << 20;
+/// Size up to which a snapshot may use the last space of a disk, because it likely frees more.
+const SMALL_BYTES: u64 = 128 << 10;
 
 /// Snapshot that an unfinished one continues. The store keeps it until this is dropped.
 pub(super) struct Continued<D: Disk> {
@@ -248,6 +250,10 @@ impl<D: Disk> SnapshotWriter<D> {
     fn flush(&mut self) -> Result<(), SnapshotError> {
         if self.pending.is_empty() {
             return Ok(());
+        }
+        if self.meta.bytes > SMALL_BYTES {
+            let allowed = self.store.disk.check_headroom(self.pending.len() as u64);
+            allowed.map_err(SnapshotError::io("write", &self.temp))?;
         }
         let data = std::mem::take(&mut self.pending);
         let head = chunk_header(self.seed, self.chunks, &data);

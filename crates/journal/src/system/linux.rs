@@ -10,7 +10,9 @@ use rustix::io::Errno;
 use smallvec::SmallVec;
 
 use super::removed_file::{free_slowly, hold};
-pub(crate) use super::unix::{LockedFile, create_dir, is_out_of_descriptors, lock, open_dir};
+pub(crate) use super::unix::{
+    LockedFile, create_dir, free_bytes, is_out_of_descriptors, lock, open_dir,
+};
 
 /// Maximum number of parts in one `pwritev` (`IOV_MAX`).
 const PARTS_MAX: usize = 1024;

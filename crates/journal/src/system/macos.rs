@@ -10,7 +10,9 @@ use rustix::io::{Errno, retry_on_intr};
 pub(crate) use self::sync_file as sync_dir;
 use super::portable;
 pub(crate) use super::portable::{bypass_cache, forget_cached, read_at, write_at};
-pub(crate) use super::unix::{LockedFile, create_dir, is_out_of_descriptors, lock, open, open_dir};
+pub(crate) use super::unix::{
+    LockedFile, create_dir, free_bytes, is_out_of_descriptors, lock, open, open_dir,
+};
 
 pub(crate) fn allocate(file: &File, bytes: u64) -> io::Result<()> {
     match fallocate(file, FallocateFlags::empty(), 0, bytes) {

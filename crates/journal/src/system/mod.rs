@@ -5,6 +5,7 @@
 //! | `lock`, `LockedFile` | opens a file and locks it, or returns `None` if somebody else has |
 //! | `create_dir`, `open_dir`, `open` | create and open, for the owner only where a mode can say so |
 //! | `allocate` | gives an empty file its length and its space |
+//! | `free_bytes` | returns the free space on the disk of a directory, if the system tells it |
 //! | `read_at`, `write_at` | read and write at an offset |
 //! | `sync_file`, `sync_dir` | flush to the medium, through the cache of the drive |
 //! | `forget_cached`, `bypass_cache` | control the cache of the system |

@@ -40,6 +40,12 @@ pub(crate) fn open(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
     options.mode(0o600).open(path)
 }
 
+pub(crate) fn free_bytes(dir: &File) -> Option<u64> {
+    let disk = rustix::fs::fstatvfs(dir).ok()?;
+    // A file system without a limit reports no blocks at all.
+    (disk.f_blocks > 0).then(|| disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
 pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
     matches!(
         Errno::from_io_error(error),

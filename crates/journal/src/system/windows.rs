@@ -47,6 +47,11 @@ pub(crate) fn sync_file(file: &File) -> io::Result<()> {
     file.sync_all()
 }
 
+/// The standard library has no call for it.
+pub(crate) const fn free_bytes(_: &File) -> Option<u64> {
+    None
+}
+
 pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
     error.raw_os_error() == Some(ERROR_TOO_MANY_OPEN_FILES)
 }

@@ -139,6 +139,9 @@ impl Program for Typed {
             };
             let root = folders::of_copy(&host.dir(), &Self::name(id));
             let factory = Arc::new(constructors.factory(opening.name.clone(), root, &accepted));
+            if let Some(folders) = factory.folders() {
+                host.keep_space_of(Arc::downgrade(folders));
+            }
             let mut log = LogConfig::with_timing(
                 opening.policy,
                 opening.generation,
@@ -182,6 +185,7 @@ impl Program for Typed {
         state.copy.slow_kind =
             (state.copy.was_slow && !factory.may_be_slow()).then(|| kind.clone());
         if let Some(folders) = factory.folders() {
+            folders.on_progress(state.applied, state.status.last);
             // A few short commands can fill a large database.
             let bytes = folders.bytes(state.applied);
             state.snapshot_bytes = state.snapshot_bytes.max(bytes);

@@ -26,11 +26,11 @@ use tokio::time::Instant;
 use super::files::Format;
 use crate::log::retries::lock;
 use crate::runtime::files;
+use crate::runtime::headroom::{Rebuilt, STATE};
 use crate::runtime::system::random;
 use crate::runtime::tasks::spawn_blocking;
 use crate::runtime::threads::Thread;
 
-const STATE: &str = "state";
 const NOTE: &str = "note";
 const NOTE_FORMAT: Format = Format::new(b"QRTSTATE");
 /// Shortest time between two measurements of a folder.
@@ -133,6 +133,29 @@ pub(crate) struct Folders {
     bytes: AtomicU64,
     /// Time of that measurement, and the applied log index then.
     measured: Mutex<Option<(Instant, Position)>>,
+    rebuild: Mutex<Option<Rebuild>>,
+}
+
+/// State whose files a start has deleted.
+#[derive(Clone, Copy)]
+struct Rebuild {
+    /// Size of those files.
+    bytes: u64,
+    /// Log index at which the state is back. `None` until the log is open.
+    upto: Option<Position>,
+}
+
+impl Rebuilt for Folders {
+    fn former_bytes(&self) -> u64 {
+        lock(&self.rebuild).map_or(0, |rebuild| rebuild.bytes)
+    }
+
+    fn missing_bytes(&self) -> u64 {
+        match self.former_bytes() {
+            0 => 0,
+            former => former.saturating_sub(self.largest_bytes().unwrap_or(0)),
+        }
+    }
 }
 
 impl Folders {
@@ -141,6 +164,7 @@ impl Folders {
             root,
             bytes: AtomicU64::default(),
             measured: Mutex::default(),
+            rebuild: Mutex::default(),
         }
     }
 
@@ -189,6 +213,10 @@ impl Folders {
     /// Returns the folder that was kept and its note, if no file has changed. Deletes all others.
     pub(crate) fn take_kept<N: DeserializeOwned>(&self) -> Option<(Arc<Folder>, N)> {
         let kept = self.take_note().ok().flatten();
+        if kept.is_none() {
+            let bytes = self.largest_bytes().unwrap_or(0).max(self.former_bytes());
+            *lock(&self.rebuild) = Some(Rebuild { bytes, upto: None });
+        }
         remove_all_but(&self.root, &|path| {
             kept.as_ref().is_some_and(|(kept, _)| kept == path)
         });
@@ -234,16 +262,26 @@ impl Folders {
         self.bytes.load(Ordering::Relaxed)
     }
 
+    /// Ends a rebuild once the machine has applied the entries that its log had at the start.
+    pub(crate) fn on_progress(&self, applied: Position, last: Position) {
+        // A new leader may have removed some of them.
+        lock(&self.rebuild)
+            .take_if(|rebuild| applied >= last.min(*rebuild.upto.get_or_insert(last)));
+    }
+
     fn measure(&self) {
+        if let Some(bytes) = self.largest_bytes() {
+            self.bytes.store(bytes, Ordering::Relaxed);
+        }
+    }
+
+    fn largest_bytes(&self) -> Option<u64> {
         // While one machine replaces another, the larger one counts.
         let folders = fs::read_dir(&self.root).into_iter().flatten().flatten();
         let lists = folders.filter_map(|folder| list(&folder.path()).ok());
-        if let Some(bytes) = lists
+        lists
             .map(|files| files.iter().map(|file| file.bytes).sum())
             .max()
-        {
-            self.bytes.store(bytes, Ordering::Relaxed);
-        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use quorate_core::{Configuration, Member, NodeId, StateMachine};
@@ -13,6 +13,7 @@ use crate::host::route::FOR_HOST;
 use crate::host::{Host, HostError};
 use crate::log::node::Node;
 use crate::runtime::clock::Clocks;
+use crate::runtime::headroom::Rebuilt;
 use crate::runtime::links::{Held, Links};
 use crate::runtime::lock;
 
@@ -41,6 +42,13 @@ struct FirstLinks {
 impl Host {
     pub(crate) fn dir(&self) -> PathBuf {
         lock(&self.state.config).data_dir.clone()
+    }
+
+    /// Keeps the space of a state on disk free whenever that is built again.
+    pub(crate) fn keep_space_of(&self, state: Weak<impl Rebuilt + 'static>) {
+        let mut states = lock(&self.state.states);
+        states.retain(|state| state.strong_count() > 0);
+        states.push(state);
     }
 
     /// Returns the connections on which other hosts call.

@@ -31,6 +31,7 @@ use crate::runtime::BoxFuture;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::blocking;
 use crate::runtime::files;
+use crate::runtime::headroom::{States, WithHeadroom};
 use crate::runtime::lane_limits::transport_config;
 use crate::runtime::lock;
 use crate::runtime::memory::Gauge;
@@ -51,6 +52,7 @@ pub(super) struct State {
     /// `None` after the end.
     root: Mutex<Option<Root>>,
     logs_disk: Mutex<Option<AnyDisk>>,
+    pub(super) states: States,
     sync_delay: Option<SyncDelay>,
     /// Each call holds it for reading, so that the end can wait for them.
     pub(super) calls: RwLock<()>,
@@ -82,6 +84,7 @@ impl State {
                 failure: Failure::default(),
                 root: Mutex::new(Some(root)),
                 logs_disk: Mutex::new(config.logs_disk),
+                states: States::default(),
                 sync_delay: config.sync_delay,
                 calls: RwLock::default(),
                 head: tokio::sync::Mutex::default(),
@@ -149,9 +152,14 @@ impl State {
             }
             let config = lock(&self.config).clone();
             let given = lock(&self.logs_disk).clone();
-            let dir = config.data_dir.join(LOGS);
+            let dir = config.data_dir.clone();
+            let states = Arc::clone(&self.states);
             let delay = self.sync_delay.clone();
-            let open = move || given.map_or_else(|| AnyDisk::of_directory(&dir, delay), Ok);
+            let open = move || {
+                let disk =
+                    given.map_or_else(|| AnyDisk::of_directory(&dir.join(LOGS), delay), Ok)?;
+                Ok(WithHeadroom::wrap(disk, &dir, states))
+            };
             let starting = SharedParts::start(
                 open,
                 first,

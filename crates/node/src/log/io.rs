@@ -22,6 +22,7 @@ use crate::log::parts::{Addressing, Connections, Frames, LastReserve, RunIdentit
 use crate::log::stages::Stages;
 use crate::log::status::Published;
 use crate::runtime::clock::Clocks;
+use crate::runtime::headroom::FreeSpace;
 use crate::runtime::heartbeats::Heartbeats;
 use crate::runtime::memory::{Part, Share};
 use crate::runtime::tasks::leave_worker;
@@ -33,6 +34,10 @@ pub(crate) struct LogIo {
     /// `None` if the member writes nothing to disk.
     pub(crate) writer: Option<Box<dyn Writer>>,
     pub(crate) reserve: LastReserve,
+    /// `None` unless the log leaves the last reserve to others.
+    pub(crate) free_space: Option<FreeSpace>,
+    /// `true` if the state machine has files of its own.
+    pub(crate) is_on_disk: bool,
     pub(crate) connections: Arc<dyn Connections>,
     pub(crate) heartbeats: Heartbeats,
     pub(crate) members: Members,
@@ -101,9 +106,20 @@ impl Io for LogIo {
             })
     }
 
-    fn shared_segment(&self) -> Option<LastSegment> {
+    fn shared_segment(&mut self, now: Instant) -> Option<LastSegment> {
         let writer = self.writer.as_ref()?;
-        (self.reserve == LastReserve::Leaves).then(|| writer.thread().last_segment())
+        Some(LastSegment {
+            disk_free: self.free_space.as_mut()?.measure(now),
+            ..writer.thread().last_segment()
+        })
+    }
+
+    fn lacks_headroom(&self) -> bool {
+        self.is_on_disk
+            && self
+                .free_space
+                .as_ref()
+                .is_some_and(FreeSpace::lacks_headroom)
     }
 
     fn send(&mut self, mut message: Outgoing<'_>) {

@@ -20,7 +20,7 @@ use crate::log::members::Members;
 use crate::log::node::Run;
 use crate::log::orders::Orders;
 use crate::log::outputs::Outputs;
-use crate::log::parts::{Alerts, Connected, LogParts, Opened, RunIdentity};
+use crate::log::parts::{Alerts, Connected, LastReserve, LogParts, Opened, RunIdentity};
 use crate::log::snapshot_loading;
 use crate::log::snapshot_thread::SnapshotThread;
 use crate::log::stages::{StageTimes, Stages};
@@ -28,6 +28,7 @@ use crate::log::task::Started;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::clock::Alarm;
 use crate::runtime::file_check::LastCheck;
+use crate::runtime::headroom::FreeSpace;
 use crate::runtime::heartbeats::Applying;
 use crate::runtime::tasks::{leave_worker, spawn};
 use crate::runtime::{blocking, lane_limits};
@@ -84,7 +85,7 @@ impl<S: StateMachine> Log<S> {
         let connecting = (parts.peers).connect(parts, identity, member.inbox, &verifier.0);
         let connected = connecting.await?;
         let opened = Opened {
-            disk: found.disk,
+            disk: found.disk.clone(),
             journal: member.journal,
             stream: found.stream,
             durable: member.durable,
@@ -108,7 +109,7 @@ impl<S: StateMachine> Log<S> {
                 alarm: Alarm::new(parts.clocks),
             },
             outputs: Outputs::new(
-                self.io(identity, &connected, members, verifier),
+                self.io(identity, &connected, members, verifier, found.disk),
                 snapshots,
                 store,
             ),
@@ -166,6 +167,7 @@ impl<S: StateMachine> Log<S> {
         connected: &Connected,
         members: Members,
         verifier: CloseOnDrop,
+        disk: AnyDisk,
     ) -> LogIo {
         let machines = Arc::clone(&self.program.machines);
         LogIo {
@@ -173,6 +175,8 @@ impl<S: StateMachine> Log<S> {
             clocks: self.parts.clocks,
             writer: None,
             reserve: self.parts.reserve,
+            free_space: (self.parts.reserve == LastReserve::Leaves).then(|| FreeSpace::new(disk)),
+            is_on_disk: machines.can_keep(),
             connections: Arc::clone(&connected.connections),
             heartbeats: connected.repeater.add(),
             members,

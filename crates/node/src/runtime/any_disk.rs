@@ -40,6 +40,8 @@ trait Files {
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     fn remove(&self, name: &str) -> io::Result<()>;
     fn sync_dir(&self) -> io::Result<()>;
+    fn free_bytes(&self) -> Option<u64>;
+    fn check_headroom(&self, bytes: u64) -> io::Result<()>;
 }
 
 impl AnyDisk {
@@ -92,6 +94,14 @@ impl<D: Disk<File: Send> + Send + 'static> Files for D {
     fn sync_dir(&self) -> io::Result<()> {
         Disk::sync_dir(self)
     }
+
+    fn free_bytes(&self) -> Option<u64> {
+        Disk::free_bytes(self)
+    }
+
+    fn check_headroom(&self, bytes: u64) -> io::Result<()> {
+        Disk::check_headroom(self, bytes)
+    }
 }
 
 impl Disk for AnyDisk {
@@ -119,6 +129,14 @@ impl Disk for AnyDisk {
 
     fn sync_dir(&self) -> io::Result<()> {
         self.files().sync_dir()
+    }
+
+    fn free_bytes(&self) -> Option<u64> {
+        self.files().free_bytes()
+    }
+
+    fn check_headroom(&self, bytes: u64) -> io::Result<()> {
+        self.files().check_headroom(bytes)
     }
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod clock;
 pub(crate) mod file_check;
 pub(crate) mod files;
 pub(crate) mod gather;
+pub(crate) mod headroom;
 pub(crate) mod heartbeats;
 pub(crate) mod lane_limits;
 pub(crate) mod links;

@@ -81,6 +81,10 @@ impl Disk for Directory {
     fn sync_dir(&self) -> io::Result<()> {
         self.disk.sync_dir()
     }
+
+    fn free_bytes(&self) -> Option<u64> {
+        self.disk.free_bytes()
+    }
 }
 
 /// File whose writes are part of the trace.
