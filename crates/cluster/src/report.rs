@@ -481,11 +481,7 @@ mod tests {
             Some(Message::Report(1, report.clone().into()))
         );
 
-        report
-            .details
-            .as_mut()
-            .expect("it has them")
-            .catalog_version = Some(3);
+        report.details.get_or_insert_default().catalog_version = Some(3);
         let bytes = [&bytes[..], b"\x01\x03\0\0\0\0"].concat();
         let message = Message::Report(1, report.into());
         assert_eq!(message.encode(), bytes);
@@ -494,10 +490,8 @@ mod tests {
             Some(message)
         );
         let archived = [&bytes[..], b"\x01\x07\x08\x09\0"].concat();
-        assert_eq!(
-            Message::decode(&archived).expect("a report").encode(),
-            archived
-        );
+        let again = Message::decode(&archived).map(|message| message.encode());
+        assert_eq!(again, Some(archived.into()));
     }
 
     #[test]

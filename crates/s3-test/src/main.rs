@@ -74,7 +74,7 @@ async fn undo(archive: &Archive) -> Result {
     // The next leader has to list the objects.
     cluster.restart(2).await?;
     let bad = log.execute(&"bad".to_owned()).await?.position;
-    let restore = Restore::log(LOG).at(Moment::before(bad)).replacing();
+    let restore = Restore::log(LOG).at(Moment::Index(bad.prev())).replacing();
     cluster.host(1).restore_from(archive, restore).await?;
     assert_eq!(count(cluster.host(1)).await?, TEXTS);
     cluster.host(1).until_archived(LOG).await?;

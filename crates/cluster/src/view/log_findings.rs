@@ -134,13 +134,7 @@ impl Case<'_> {
         }
         let about = cause.subject(self.copy.log);
         let level = match goal {
-            None if matches!(
-                cause,
-                Cause::Copy(_, Trouble::Slow { .. } | Trouble::ArchiveGap { .. })
-            ) =>
-            {
-                Level::Note
-            }
+            None if matches!(&cause, Cause::Copy(_, trouble) if trouble.is_note()) => Level::Note,
             Some(Goal::Service) => Level::Down,
             Some(Goal::Leader | Goal::Balance) => Level::Note,
             Some(Goal::Hosts | Goal::Zones) if self.health.is_changing => Level::Note,

@@ -73,6 +73,7 @@ pub enum Trouble {
         before: Position,
     },
     NoArchive,
+    ArchiveGrows(String),
 }
 
 impl Trouble {
@@ -125,7 +126,7 @@ impl Trouble {
         all.flatten().collect()
     }
 
-    fn of_archive(archive: &ArchiveStatus) -> [Option<Self>; 2] {
+    fn of_archive(archive: &ArchiveStatus) -> [Option<Self>; 3] {
         // Each other number lets all hosts compute their views again.
         let seconds = archive.behind.as_secs();
         let seconds = seconds - seconds % 10_u64.pow(seconds.max(1).ilog10());
@@ -137,6 +138,7 @@ impl Trouble {
             archive
                 .gap
                 .map(|(after, before)| Self::ArchiveGap { after, before }),
+            archive.growth.clone().map(Self::ArchiveGrows),
         ]
     }
 
@@ -167,6 +169,14 @@ impl Trouble {
         matches!(
             self,
             Self::Waiting(_) | Self::Fetching { .. } | Self::Returning
+        )
+    }
+
+    /// Returns `true` if it puts no data and no service at risk.
+    pub(super) const fn is_note(&self) -> bool {
+        matches!(
+            self,
+            Self::Slow { .. } | Self::ArchiveGap { .. } | Self::ArchiveGrows(_)
         )
     }
 

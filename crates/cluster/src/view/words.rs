@@ -95,6 +95,9 @@ table! {
         "its archive cannot restore the indexes between {after} and {before}, which {hosts} no \
          longer had",
         step: "if that recurs, give {hosts} a quicker store or a larger budget";
+    Self::ArchiveGrows(why) => "archive_grows",
+        "nothing expires in its archive, as the last base or deletion has failed on {hosts}: {why}",
+        step: "check that {hosts} may write large objects to the store, and delete there";
     Self::NoArchive => "no_archive",
         "it is not archived, because its leader on {hosts} has no archive",
         step: "set `ClusterConfig::archive` on {hosts}";

@@ -126,6 +126,8 @@ pub struct ArchiveStatus {
     pub behind: Duration,
     /// Reason for which that is far older than it should be.
     pub delay: Option<String>,
+    /// Error of the last base or deletion, which keeps old objects from expiring.
+    pub growth: Option<String>,
     /// Last entry before a recent gap, and the first one behind it.
     pub gap: Option<(Position, Position)>,
 }

@@ -167,6 +167,8 @@ impl Cluster {
         spec: LogSpec,
         path: impl Into<PathBuf>,
     ) -> Result<Client<S>, ClusterError> {
+        #[cfg(feature = "archive")]
+        self.archive_before_drop(name).await;
         self.replace_log(Restore::of::<S>(self, name, spec, path.into())?)
             .await
             .map(Client::of)
@@ -183,8 +185,6 @@ impl Cluster {
             self.check_replaceable(&log)
                 .await
                 .map_err(ClusterError::Refused)?;
-            #[cfg(feature = "archive")]
-            self.archive_before_drop(&log.name).await;
             restore.former = Some(former);
             let used = self
                 .ask(move |driver| driver.keeper().highest_index(former))

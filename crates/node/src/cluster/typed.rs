@@ -209,13 +209,12 @@ impl Program for Typed {
         }
     }
 
-    /// The only message asks for the upload of a log up to an index.
     #[cfg(feature = "archive")]
     fn on_message(&mut self, _: NodeId, message: &[u8]) {
-        if let (Some(archiver), Some((log, upto))) =
+        if let (Some(archiver), Some(request)) =
             (&self.archiver, quorate_core::decode_command(message))
         {
-            archiver.hasten(log, upto);
+            archiver.on_request(request);
         }
     }
 

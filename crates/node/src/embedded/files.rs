@@ -320,7 +320,7 @@ mod tests {
             ..head(true)
         };
         named.begin(&path)?.finish(|| true)?;
-        assert!(std::fs::read(&path)?.starts_with(b"QRTLOGBK\x03\x02ab\x07\x01\x01c"));
+        assert!(fs::read(&path)?.starts_with(b"QRTLOGBK\x03\x02ab\x07\x01\x01c"));
         assert_eq!(BackupFile::read(&path)?.0, named);
         Ok(())
     }

@@ -135,6 +135,9 @@ impl<S: StateMachine> Outputs<S> {
                 tell(answer, PeerProgress::of_all(&replica.peers(), clock.now));
             }
             Request::Agreed { answer } => tell(answer, replica.agreed_upto()),
+            Request::Origin { answer } => {
+                tell(answer, (replica.applied(), replica.restored_from()));
+            }
             Request::MemoryRoom { answer } => {
                 tell(answer, replica.memory_room(clock.now).collect_tree());
             }

@@ -125,6 +125,10 @@ pub(crate) enum Request<S: StateMachine> {
     Agreed {
         answer: oneshot::Sender<Position>,
     },
+    /// Asks for the applied log index, and for the archived state from which the log began.
+    Origin {
+        answer: oneshot::Sender<(Position, Option<u64>)>,
+    },
     MemoryRoom {
         answer: oneshot::Sender<BTreeMap<NodeId, u64>>,
     },
@@ -166,6 +170,7 @@ impl<S: StateMachine> Request<S> {
                 | Self::ReplicationLinks { .. }
                 | Self::Peers { .. }
                 | Self::Agreed { .. }
+                | Self::Origin { .. }
                 | Self::MemoryRoom { .. }
                 | Self::MarkBesideLogs { .. }
                 | Self::Snapshot { .. }
@@ -192,6 +197,7 @@ impl<S: StateMachine> Request<S> {
             | Self::ReplicationLinks { .. }
             | Self::Peers { .. }
             | Self::Agreed { .. }
+            | Self::Origin { .. }
             | Self::MemoryRoom { .. }
             | Self::MarkBesideLogs { .. }
             | Self::Snapshot { .. }

@@ -6,7 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{
     ClusterId, Position, ReadLevel, ReadOptions, ReadStamp, RequestError, StateMachine,
+    encode_command,
 };
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::export::Exports;
@@ -18,7 +20,7 @@ use super::messages::{
 use super::queries::Queries;
 use super::view_threads::ViewThreads;
 use crate::Node;
-use crate::log::request::WriteKind;
+use crate::log::request::{self, WriteKind};
 use crate::log::retries::NO_ANSWER;
 use crate::runtime::BoxFuture;
 use crate::runtime::system::random;
@@ -118,10 +120,10 @@ impl<S: StateMachine> Calls<S> {
             }
             Call::Touch => {
                 node.touch().await?;
-                Ok((
-                    node.inspect(|_, applied| applied.get()).await?,
-                    Bytes::new(),
-                ))
+                let (answer, answered) = oneshot::channel();
+                node.push(request::Request::Origin { answer })?;
+                let (applied, origin) = answered.await.map_err(|_| RequestError::Stopped)?;
+                Ok((applied.get(), encode_command(&origin)))
             }
             Call::Apply { .. } => unreachable!("`call` takes commands"),
             Call::Read { level, after } => self.read(level.after(after), body).await,

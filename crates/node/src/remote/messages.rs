@@ -76,8 +76,8 @@ pub(crate) enum Call {
     /// Has the id of a query whose caller has gone, and gets no answer. Older programs refuse it as
     /// undecodable.
     Cancel,
-    /// Commits an entry without effect. The answer is a log index that includes it. Older programs
-    /// refuse it as undecodable.
+    /// Commits an entry without effect. The answer is a log index that includes it, and the origin
+    /// of a restored log. Older programs refuse it as undecodable.
     Touch,
 }
 

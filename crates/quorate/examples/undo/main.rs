@@ -122,9 +122,10 @@ async fn undo(host: &Cluster) -> Result {
     let bad = commands
         .iter()
         .find(|entry| decode_command(&entry.command) == Some(Command::DeleteAll));
-    let bad = bad.ok_or("the archive lacks the mistake")?.position;
+    let bad = bad.ok_or("the archive lacks the mistake")?;
+    let index = bad.position;
     println!(
-        "> of {} archived commands, the one at index {bad} is the mistake",
+        "> of {} archived commands, the one at index {index} is the mistake",
         commands.len()
     );
     let restore = Restore::log(VICTIM).at(Moment::before(bad)).replacing();
@@ -155,9 +156,9 @@ async fn second_cluster(dir: &Path) -> Result {
     for (name, (orders, archived)) in promises {
         let shop = cluster.host(2).log::<Shop>(&name).await?;
         let present = shop.query(&()).await?.reply;
-        let promised: BTreeSet<_> = orders.range(..=archived).copied().collect();
+        let owed: BTreeSet<_> = orders.range(..=archived).copied().collect();
         assert!(
-            !promised.is_empty() && promised.is_subset(&present),
+            !owed.is_empty() && owed.is_subset(&present),
             "{name} lacks archived orders"
         );
         let next = shop.execute(&Command::Order).await?.position;
@@ -165,7 +166,7 @@ async fn second_cluster(dir: &Path) -> Result {
         let lost = orders.difference(&present).count();
         println!(
             "= {name} has all {} orders that were called archived; {lost} later ones are lost",
-            promised.len()
+            owed.len()
         );
     }
     cluster.shutdown().await;

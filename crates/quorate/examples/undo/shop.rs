@@ -55,10 +55,10 @@ impl Receipts {
             loop {
                 match shop.execute(&Command::Order).await {
                     Ok(order) => {
-                        _ = receipts
+                        receipts
                             .lock()
                             .expect("nobody panics")
-                            .insert(order.position)
+                            .insert(order.position);
                     }
                     Err(ClientError::Gone) => return,
                     Err(_) => {}

@@ -66,9 +66,7 @@ async fn restored_database_has_its_times_and_random_numbers() -> Result {
     );
     host.restore_from(
         &archive,
-        Restore::log("a")
-            .at(Moment::before(bad.position))
-            .replacing(),
+        Restore::log("a").at(Moment::before(&bad)).replacing(),
     )
     .await?;
     assert_eq!(select(host, "text").await?, rows);

@@ -28,6 +28,9 @@ pub(crate) struct Bookkeeping {
     /// a copy. Stored as a field, and not part of the digest.
     #[serde(skip)]
     pub(crate) author: Option<NodeId>,
+    /// Id of the archived state from which the log began. Stored as a field, and not part of the digest.
+    #[serde(skip)]
+    pub(crate) restored_from: Option<u64>,
     /// Version of the last switch. Stored as a field that older programs refuse.
     #[serde(skip)]
     pub(crate) switched: Option<u16>,
@@ -48,6 +51,8 @@ pub(crate) struct Bookkeeping {
 const VERSION: u8 = 1;
 const VERSION_AT: u8 = 2;
 const AUTHOR: u8 = 3;
+/// The tags in between are those of [`Skipped`].
+const RESTORED_FROM: u8 = 7;
 const SWITCHED: u8 = fields::REQUIRED + 1;
 const SEALED: u8 = fields::REQUIRED + 2;
 const GENERATION: u8 = fields::REQUIRED + 3;
@@ -74,6 +79,9 @@ impl Bookkeeping {
         if let Some(author) = self.author {
             fields::push(&mut bytes, AUTHOR, author.get());
         }
+        if let Some(id) = self.restored_from {
+            fields::push(&mut bytes, RESTORED_FROM, id);
+        }
         if let Some(version) = self.switched {
             fields::push(&mut bytes, SWITCHED, version.into());
         }
@@ -95,6 +103,7 @@ impl Bookkeeping {
                 VERSION => version = u16::try_from(fields::number(value)?).ok(),
                 VERSION_AT => at = Position(fields::number(value)?),
                 AUTHOR => this.author = Some(NodeId(fields::number(value)?)),
+                RESTORED_FROM => this.restored_from = Some(fields::number(value)?),
                 SWITCHED => this.switched = Some(fields::number(value)?.try_into().ok()?),
                 SEALED => this.is_sealed = true,
                 GENERATION => {
@@ -127,6 +136,9 @@ mod tests {
         let later = |tag| [&grown[..], &[tag, 1, 7]].concat();
         assert_eq!(read(&later(99)), Some(book.version));
         assert_eq!(read(&later(fields::REQUIRED)), None);
+        let restored = Bookkeeping::decode(&later(7)).expect("valid fields");
+        assert_eq!(restored.restored_from, Some(7));
+        assert_eq!(restored.encode(), later(7));
         book.author = Some(NodeId(7));
         assert_eq!(book.encode(), later(3));
         let author = Bookkeeping::decode(&later(3)).map(|read| read.author);

@@ -254,6 +254,14 @@ impl<S: StateMachine> Restored<S> {
         self
     }
 
+    /// Lets a log that begins with this state remember the id that an archive has given it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_origin(mut self, id: u64) -> Self {
+        self.bookkeeping.restored_from = Some(id);
+        self
+    }
+
     /// Returns the state machine.
     pub const fn machine(&self) -> &S {
         &self.machine
@@ -288,6 +296,7 @@ impl<S: StateMachine> Restored<S> {
         let bookkeeping = Bookkeeping {
             time: self.bookkeeping.time,
             switched: self.bookkeeping.switched,
+            restored_from: self.bookkeeping.restored_from,
             ..Bookkeeping::default()
         };
         SnapshotStream::new(&bookkeeping, Some(self.machine.snapshot()))

@@ -96,6 +96,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         Some((applied, epoch, stream))
     }
 
+    /// Returns the [id](Restored::with_origin) of the state from which the log began.
+    #[doc(hidden)]
+    pub const fn restored_from(&self) -> Option<u64> {
+        self.state.bookkeeping.restored_from
+    }
+
     /// Ends the replica and returns its state.
     pub fn into_state(self) -> Restored<S> {
         Restored {

@@ -8,13 +8,15 @@ use quorate_core::{Position, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::ArchiveError;
+use crate::FeedEntry;
 
 /// The end of the year 9999, behind which RFC 3339 has no dates.
 const LAST_DATE: Timestamp = Timestamp(253_402_300_799_999);
 
 /// State to which a log is restored.
 ///
-/// As text, it is `latest`, a log index, or a time in UTC such as `2027-01-02T14:03:00.250Z`.
+/// As text, it is `latest`, a log index, or a time in UTC such as `2027-01-02T14:03:00.250Z`. A
+/// [`Moment::Point`] is the index, `@` and the time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Moment {
@@ -25,19 +27,28 @@ pub enum Moment {
     Index(Position),
     /// The state after all commands up to this log time.
     Time(Timestamp),
+    /// The state at this index, of the log that had the name at this time. A log that was dropped
+    /// and created again uses the same indexes twice.
+    Point(Point),
 }
 
 impl Moment {
-    /// Returns the state just before the command with this log index.
-    pub const fn before(command: Position) -> Self {
-        Self::Index(Position(command.0.saturating_sub(1)))
+    /// Returns the state just before a command of [`Archive::commands`](super::Archive::commands) or
+    /// of a feed.
+    pub fn before<C>(command: &FeedEntry<C>) -> Self {
+        let position = Position(command.position.0.saturating_sub(1));
+        command.time.map_or(Self::Index(position), |time| {
+            Self::Point(Point { position, time })
+        })
     }
 
     /// Returns `true` if its state includes the entry at `point`.
     pub(super) fn includes(self, point: Point) -> bool {
         match self {
             Self::Latest => true,
-            Self::Index(position) => point.position <= position,
+            Self::Index(position) | Self::Point(Point { position, .. }) => {
+                point.position <= position
+            }
             Self::Time(time) => point.time <= time,
         }
     }
@@ -46,7 +57,9 @@ impl Moment {
     pub(super) fn follows(self, point: Point) -> bool {
         match self {
             Self::Latest => true,
-            Self::Index(position) => point.position < position,
+            Self::Index(position) | Self::Point(Point { position, .. }) => {
+                point.position < position
+            }
             Self::Time(time) => point.time < time,
         }
     }
@@ -71,6 +84,10 @@ impl FromStr for Moment {
             return Ok(Self::Latest);
         } else if let Ok(index) = text.parse() {
             return Ok(Self::Index(Position(index)));
+        } else if let Some((index, time)) = text.rsplit_once('@')
+            && let (Ok(index), Ok(Self::Time(time))) = (index.parse(), time.parse())
+        {
+            return Ok(Self::Point(Point::new(Position(index), time)));
         }
         humantime::parse_rfc3339(text).map(Self::from).map_err(|_| {
             ArchiveError::Refused(format!(
@@ -86,6 +103,7 @@ impl fmt::Display for Moment {
         match *self {
             Self::Latest => f.write_str("latest"),
             Self::Index(position) => position.fmt(f),
+            Self::Point(point) => write!(f, "{}@{}", point.position, Self::Time(point.time)),
             Self::Time(time) => {
                 let time = UNIX_EPOCH + Duration::from_millis(time.min(LAST_DATE).0);
                 humantime::format_rfc3339_millis(time).fmt(f)
@@ -142,7 +160,12 @@ pub(super) const fn before(now: Timestamp, age: Duration) -> Timestamp {
 
 #[test]
 fn moments_are_read_as_they_are_written_and_local_times_are_refused() {
-    for text in ["latest", "17", "2027-01-02T14:03:00.250Z"] {
+    for text in [
+        "latest",
+        "17",
+        "17@2027-01-02T14:03:00.250Z",
+        "2027-01-02T14:03:00.250Z",
+    ] {
         assert_eq!(text.parse::<Moment>().expect("a moment").to_string(), text);
     }
     for text in ["", "-1", "2027-01-02 14:03:00", "2027-01-02T14:03:00+01:00"] {

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use quorate_cluster::{HostState, LogId, LogSpec, Order};
-use quorate_core::Position;
+use quorate_core::{Position, decode_command};
 
 use super::batch::{Batch, Job};
 use super::format::inventory::Description;
 use super::read::Source;
 use super::read::history::Histories;
-use super::{Archive, ArchiveError, LogReport, Moment, Offline, Result};
-use crate::cluster::restore::{self, Origin, RESTORING, SKIPPED};
+use super::{Archive, ArchiveError, LogReport, Moment, Offline, Point, Result};
+use crate::cluster::restore::{self, Origin, RESTORING};
 use crate::runtime::tasks::boxed;
 use crate::{Cluster, ClusterError};
 
@@ -129,23 +129,28 @@ impl Cluster {
         let name = &restore.source;
         let own = self.cluster_id().await?;
         let sources = archive.sources().await?;
-        let is_uploading = self.0.archiver.is_some()
+        let is_own = self.0.archiver.is_some()
             && sources
                 .iter()
-                .all(|source| source.cluster == own && !source.inventory.is_saved)
-            && self.look_up(name, self.deadline()).await?.is_some();
+                .all(|source| source.cluster == own && !source.inventory.is_saved);
         let list = |sources| async move {
             Source::only(sources, Some(own))?
                 .histories(archive, name)
                 .await
         };
         let histories = list(sources).await;
+        if is_own && self.look_up(name, self.deadline()).await?.is_none() {
+            let mut histories = histories?;
+            histories.end();
+            return Ok(histories);
+        }
         // Further entries may have the time of the last one.
-        let is_past = |last| match restore.moment {
+        let is_past = |last: Point| match restore.moment {
             Moment::Time(_) => !restore.moment.includes(last),
+            Moment::Point(point) => point.time < last.time,
             moment => !moment.follows(last),
         };
-        if !is_uploading || histories.as_ref().is_ok_and(|all| is_past(all.last())) {
+        if !is_own || histories.as_ref().is_ok_and(|all| is_past(all.last())) {
             return histories;
         }
         // A log that is down gets no further, and the archive may be all that is left of it.
@@ -181,12 +186,18 @@ impl Cluster {
                 .spec
                 .unwrap_or_else(|| self.spec_of(&built.description, &mut report)),
             kind: built.description.kind,
-            origin: Origin::State(report.point.position, built.state.into()),
+            origin: Origin::State(
+                report.point.position,
+                built.state.with_origin(built.id).into(),
+            ),
             former_policies: built.description.policies,
             former: None,
             used: Some(histories.highest_index()),
         };
         if may_replace {
+            if !self.archive_before_drop(&report.name).await {
+                report = report.with("the archive may lack the last writes of the former log");
+            }
             self.replace_log(order).await?;
         } else {
             self.restore_log(order).await?;
@@ -287,16 +298,16 @@ impl Cluster {
             match self.members(name, id, until).await {
                 // An earlier attempt has failed, and was given up.
                 Err(ClusterError::NotFound(_)) => {}
-                // Only a restore gets so far.
                 Ok(members)
-                    if self.touch(&members).await? >= histories.highest_index().plus(SKIPPED) =>
+                    if decode_command(&self.touch(&members).await?.reply)
+                        == Some(Some(histories.id_of_last())) =>
                 {
                     return Ok(
                         LogReport::new(name, histories.last()).with("it had been restored before")
                     );
                 }
                 Ok(_) => {
-                    let why = "another log has its name: drop that, or use `restore_all_replacing`";
+                    let why = "a log of another origin has its name: drop that, or use `restore_all_replacing`";
                     return Err(ArchiveError::Refused(why.to_owned()));
                 }
                 Err(error) => return Err(error.into()),

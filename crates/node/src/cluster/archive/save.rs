@@ -218,6 +218,12 @@ impl Saving<'_> {
             Description::of(self.log).put(store, &folder).await?;
         }
         let chain = Chain::of(&listed);
+        if let Some(later) = chain.last().filter(|saved| saved.position > last.position) {
+            let why = format!(
+                "a state at {later} was saved here before: use another directory or prefix"
+            );
+            return Err(ArchiveError::Refused(why));
+        }
         let earlier = chain
             .0
             .iter()

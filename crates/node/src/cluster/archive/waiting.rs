@@ -3,20 +3,26 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::LogId;
+use object_store::path::Path;
+use quorate_cluster::{Archived, LogId};
 use quorate_core::{Position, encode_command};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Archive;
+use super::format::inventory::Key;
+use super::format::name::{Content, Series};
+use super::upload::UploadRequest;
+use super::{Archive, ArchiveError, Point};
 use crate::cluster::view::RETRY_AFTER;
 use crate::embedded::Program;
 use crate::remote::Members;
 use crate::remote::messages::Call;
 use crate::runtime::tasks::boxed;
-use crate::{Cluster, ClusterError};
+use crate::{Applied, Cluster, ClusterError};
 
 /// Longest time for which a drop waits for the archive.
 const DROP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time between two looks for a new base.
+const LIST_EVERY: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Returns the archive in this host's config, set to read [this cluster](Archive::of_cluster).
@@ -47,6 +53,8 @@ impl Cluster {
     /// Lets the leader of a log upload at once, and waits until the archive has all writes that were
     /// acknowledged before this call. Returns a log index that includes them.
     ///
+    /// If the policy of the log loses those writes later, so does the archive.
+    ///
     /// # Errors
     /// [`ClusterError::TimedOut`] if the log takes no writes, or after twice the
     /// [interval](Archive::upload_every) and 10 s. Otherwise as [`Self::log`] and [`Self::archive`].
@@ -62,18 +70,17 @@ impl Cluster {
                 ));
             }
             let members = self.members(name, id, Some(self.deadline())).await?;
-            let position = self.touch(&members).await?;
+            let position = self.touch(&members).await?.position;
             self.until_archive_has(name, id, position).await?;
             Ok(position)
         })
         .await
     }
 
-    pub(super) async fn touch(&self, log: &Members) -> Result<Position, ClusterError> {
+    pub(super) async fn touch(&self, log: &Members) -> Result<Applied<Bytes>, ClusterError> {
         Ok(log
             .ask(Call::Touch, Bytes::new(), self.0.timeouts.patience)
-            .await?
-            .position)
+            .await?)
     }
 
     pub(super) async fn until_archive_has(
@@ -84,14 +91,7 @@ impl Cluster {
     ) -> Result<(), ClusterError> {
         let until = Instant::now() + self.archive().await?.patience();
         loop {
-            let archived = self
-                .ask(move |driver| {
-                    let request = encode_command(&(id, position));
-                    driver.broadcast(&request);
-                    driver.program.on_message(driver.id, &request);
-                    driver.keeper().archived(id)
-                })
-                .await?;
+            let archived = self.request_upload(id, position, false).await?;
             if archived.is_some_and(|archived| archived.position >= position) {
                 return Ok(());
             } else if until <= Instant::now() {
@@ -102,17 +102,93 @@ impl Cluster {
         }
     }
 
-    /// Lets the archive catch up with a log that is about to be dropped, if it can.
-    pub(in crate::cluster) async fn archive_before_drop(&self, name: &str) {
-        if self.0.archiver.is_some()
-            && timeout(DROP_TIMEOUT, self.until_archived(name))
+    /// Asks the leader of a log for a piece or a base with this index. The request may get lost.
+    async fn request_upload(
+        &self,
+        log: LogId,
+        upto: Position,
+        wants_base: bool,
+    ) -> Result<Option<Archived>, ClusterError> {
+        let request = encode_command(&UploadRequest {
+            log,
+            upto,
+            wants_base,
+        });
+        self.ask(move |driver| {
+            driver.broadcast(&request);
+            driver.program.on_message(driver.id, &request);
+            driver.keeper().archived(log)
+        })
+        .await
+    }
+
+    /// Uploads a new base of a log, however long that takes. Later moments then need no earlier
+    /// object, so call it when [`Archive::verify`] has found damage.
+    ///
+    /// # Errors
+    /// As [`Self::until_archived`], and those of the store.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: the upload may go on.
+    pub async fn renew_archive(&self, name: &str) -> Result<(), ArchiveError> {
+        let store = self.archive().await?.store;
+        let (id, folder) = self.folder_of(name).await?;
+        let archived = self.ask(move |driver| driver.keeper().archived(id)).await?;
+        let since = archived.unwrap_or_default().time;
+        let position = self.until_archived(name).await?;
+        while self.catalog().logs.contains_key(&id) {
+            self.request_upload(id, position, true).await?;
+            sleep(LIST_EVERY).await;
+            let objects = store.objects(&folder, since).await?;
+            if objects
+                .iter()
+                .any(|object| object.base().is_some() && object.last.position >= position)
+            {
+                return Ok(());
+            }
+        }
+        Err(ClusterError::NotFound(name.to_owned()).into())
+    }
+
+    async fn folder_of(&self, name: &str) -> Result<(LogId, Path), ClusterError> {
+        let (id, log) = self.find(name).await?;
+        let key = Key::of(id, &log).ok_or_else(|| ClusterError::NotFound(name.to_owned()))?;
+        Ok((id, key.folder(self.cluster_id().await?)))
+    }
+
+    /// Lets the archive catch up with a log that is about to be dropped, and marks its end. Returns
+    /// `false` if that fails.
+    pub(in crate::cluster) async fn archive_before_drop(&self, name: &str) -> bool {
+        let Some(archiver) = &self.0.archiver else {
+            return true;
+        };
+        let marked = boxed(async {
+            let (id, folder) = self.folder_of(name).await?;
+            let position = self.until_archived(name).await?;
+            let reported = self
+                .request_upload(id, position, false)
+                .await?
+                .unwrap_or_default();
+            let end = Series::default().object(Point::new(position, reported.time), Content::End);
+            archiver
+                .archive
+                .store
+                .put(&end.path(&folder), Vec::new())
                 .await
-                .is_err()
-        {
+        });
+        let is_done = match timeout(DROP_TIMEOUT, marked).await {
+            // There is nothing to archive of a log that has never served, or is in memory.
+            Ok(Err(ArchiveError::Cluster(
+                ClusterError::NotFound(_) | ClusterError::Refused(_),
+            ))) => true,
+            outcome => matches!(outcome, Ok(Ok(()))),
+        };
+        if !is_done {
             tracing::warn!(
                 log = name,
-                "dropping a log whose last writes are not archived yet"
+                "a log ends whose last writes may not be archived"
             );
         }
+        is_done
     }
 }

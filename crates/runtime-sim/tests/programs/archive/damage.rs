@@ -26,11 +26,12 @@ fn no_missing_or_damaged_object_of_an_archive_gives_an_earlier_state() {
         let store = start(world, 3, "raft");
         world.on(1, async move |cluster| {
             for id in 1..=4 {
-                write(&cluster, "a", [id]).await?;
                 let mut hosts = [1, 2, 3].map(quorate::NodeId);
                 hosts.rotate_left(id as usize % 3);
                 cluster.move_to("a", &hosts).await?;
-                sleep(4 * SECOND).await;
+                sleep(3 * SECOND).await;
+                write(&cluster, "a", [id]).await?;
+                sleep(3 * SECOND).await;
             }
             let whole = archive_in(&store);
             whole.verify(&offline()).await?;
@@ -38,7 +39,7 @@ fn no_missing_or_damaged_object_of_an_archive_gives_an_earlier_state() {
             for (last, entry) in (1..).zip(whole.commands("a", "0".parse()?, Moment::Latest).await?)
             {
                 wanted.push((Moment::Index(entry.position), last));
-                wanted.push((Moment::Time(entry.time.unwrap().plus_millis(1)), last));
+                wanted.push((Moment::Time(entry.time.unwrap()), last));
             }
             let all = store.inner.fork();
             for path in objects(&all, "_").await {
@@ -187,6 +188,34 @@ fn program_with_other_results_does_not_restore_an_archive_unasked() {
                 .accept_other_results()
                 .export("a", Moment::Latest, &changed, &path)
                 .await?;
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn writes_after_an_emptied_store_or_a_renewed_archive_can_be_restored() {
+    simulate(0..2, |world| {
+        let store = start(world, 3, "raft");
+        world.on(1, async move |cluster| {
+            let archive = archive_in(&store);
+            sleep(3 * SECOND).await;
+            for path in objects(&store, "").await {
+                store.inner.delete(&path).await?;
+            }
+            write(&cluster, "a", [1]).await?;
+            cluster.until_archived("a").await?;
+            assert_eq!(ids_at(&archive, "a", Moment::Latest).await?, [1]);
+            sleep(3 * SECOND).await;
+            for path in objects(&store, "_").await {
+                store.inner.put(&path, "damaged".into()).await?;
+            }
+            cluster.renew_archive("a").await?;
+            assert_eq!(ids_at(&archive, "a", Moment::Latest).await?, [1]);
             Ok(())
         });
     });

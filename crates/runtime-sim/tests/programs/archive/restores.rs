@@ -1,7 +1,7 @@
 //! Restores into a running cluster.
 
 use quorate::archive::{Moment, Restore};
-use quorate::simulation::simulate;
+use quorate::simulation::{elapsed, simulate};
 use quorate::{LogSpec, NodeId, ReadCopies};
 use tokio::task::spawn_local;
 use tokio::time::sleep;
@@ -22,14 +22,14 @@ fn undo_of_an_archived_log_can_be_undone() {
             };
             let bad = write(&cluster, "a", 1..=2).await?;
             let last = write(&cluster, "a", [3]).await?;
-            undo(Moment::before(bad)).await?;
+            undo(Moment::Index(bad.prev())).await?;
             let between = write(&cluster, "a", [4]).await?;
             assert_eq!(ids(&cluster, "a").await?, [1, 4]);
             undo(Moment::Index(last)).await?;
             assert_eq!(ids(&cluster, "a").await?, [1, 2, 3]);
 
             let commands = archive
-                .commands("a", Moment::before(bad), Moment::Latest)
+                .commands("a", Moment::Index(bad.prev()), Moment::Latest)
                 .await?;
             assert_eq!(commands.len(), 4);
             assert_eq!(ids_at(&archive, "a", Moment::Index(between)).await?, [1, 4]);
@@ -179,6 +179,63 @@ fn new_cluster_gets_all_archived_logs_with_their_goals() {
             assert_fails(cluster.restore_all_replacing(&both).await, "of_cluster");
             cluster.restore_all_replacing(&archive).await?;
             assert_eq!(ids(&cluster, "a").await?, [1]);
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn index_of_two_archived_logs_with_one_name_needs_its_time() {
+    simulate(0..1, |world| {
+        let archive = archive_in(&start(world, 1, "raft"));
+        world.on(1, async move |cluster| {
+            write(&cluster, "a", 1..=3).await?;
+            cluster.drop("a").await?;
+            create(&cluster, "a", "raft").await?;
+            write(&cluster, "a", 4..=9).await?;
+            cluster.until_archived("a").await?;
+            let all = archive.commands("a", "0".parse()?, Moment::Latest).await?;
+            assert_fails(
+                ids_at(&archive, "a", Moment::Index(all[1].position)).await,
+                "several logs",
+            );
+            assert_eq!(
+                ids_at(&archive, "a", Moment::before(&all[2])).await?,
+                [1, 2]
+            );
+            assert_eq!(ids_at(&archive, "a", Moment::before(&all[4])).await?, [4]);
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn log_that_was_dropped_while_its_archive_was_behind_has_no_latest_state() {
+    simulate(0..1, |world| {
+        let store = start(world, 1, "raft");
+        world.on(1, async move |cluster| {
+            cluster.until_archived("a").await?;
+            store.faults().down_until = elapsed() + 7 * SECOND;
+            write(&cluster, "a", [1]).await?;
+            Ok(cluster.drop("a").await?)
+        });
+        world.crash(1);
+        world.wait(3 * SECOND);
+        world.heal();
+        world.on(1, async |cluster| {
+            let archive = cluster.archive().await?;
+            assert_fails(
+                cluster.restore_from(&archive, Restore::log("a")).await,
+                "its last writes",
+            );
             Ok(())
         });
     });

@@ -55,3 +55,25 @@ fn saving_and_restoring_an_archive_can_be_repeated_after_failures() {
         assert!(progress.lock().unwrap().starts_with("2 of 2 logs"));
     });
 }
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn log_from_another_archive_does_not_count_as_restored() {
+    simulate(0..1, |world| {
+        start(world, 1, "raft");
+        world.on(1, async |cluster| {
+            let days = [1, 2].map(|seed| archive_in(&FaultyStore::new(seed)));
+            for day in &days {
+                write(&cluster, "a", [1]).await?;
+                cluster.backup_all(day, Linearizable).await?;
+            }
+            cluster.drop("a").await?;
+            cluster.restore_all(&days[0]).await?;
+            assert_fails(cluster.restore_all(&days[1]).await, "another origin");
+            Ok(cluster.restore_all(&days[0]).await?)
+        });
+    });
+}

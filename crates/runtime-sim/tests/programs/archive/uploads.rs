@@ -130,8 +130,8 @@ fn archive_of_an_idle_log_makes_no_request_and_of_a_busy_one_few() {
                 sleep(SECOND).await;
                 assert!(cluster.health().await.logs[0].archived.unwrap().behind < 11 * SECOND);
             }
-            // Every 10 s a piece, an inventory, and the deletion of an old inventory.
-            assert!((25..=30).contains(&store.faults().requests));
+            // Every 10 s a piece and a look for the former, an inventory and a deletion.
+            assert!((35..=40).contains(&store.faults().requests));
             Ok(())
         });
     });
@@ -323,6 +323,33 @@ fn health_names_a_leader_without_an_archive() {
                     .await
                     .to_string()
                     .contains("its leader on host 2 has no archive")
+            );
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn health_names_a_host_whose_archive_is_in_another_store() {
+    simulate(0..1, |world| {
+        start(world, 1, "raft");
+        start_with(world, 1, archive_in(&FaultyStore::new(0)));
+        world.settle();
+        world.on(1, async |cluster| {
+            cluster
+                .create::<List>("b", LogSpec::default().hosts([NodeId(2)]))
+                .await?;
+            sleep(20 * SECOND).await;
+            assert!(
+                cluster
+                    .health()
+                    .await
+                    .to_string()
+                    .contains("lacks the uploads of host 2")
             );
             Ok(())
         });

@@ -134,6 +134,9 @@ pub(super) const WITH_CATALOG: &[Case] = &[
     ("archive_behind", |scene| {
         scene.copy(1).archive.get_or_insert_default().delay = Some("no answer".into());
     }),
+    ("archive_grows", |scene| {
+        scene.copy(1).archive.get_or_insert_default().growth = Some("denied".into());
+    }),
     ("archive_gap", |scene| {
         let archive = scene.copy(1).archive.get_or_insert_default();
         archive.gap = Some((Position(2), Position(7)));

@@ -9,7 +9,7 @@ use quorate_core::{Epoch, SnapshotSource};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use super::name::{Base, Content, Series};
+use super::name::{Base, Content, Object, Series};
 use super::store::Store;
 use super::{Digest, OBJECT_BYTES, encode};
 use crate::archive::{ArchiveError, Point, Result};
@@ -70,12 +70,12 @@ impl Upload {
         }
     }
 
-    /// Uploads a whole snapshot, and returns its size.
+    /// Uploads a whole snapshot, and returns its last part.
     pub(crate) async fn send(
         mut self,
         snapshot: Box<dyn SnapshotSource>,
         on_bytes: &(dyn Fn(usize) + Sync),
-    ) -> Result<u64> {
+    ) -> Result<Object> {
         let prepared = spawn_blocking(move || Pieces::new(snapshot, false)).await?;
         let mut chunks = prepared.map_err(|error| ArchiveError::State(error.to_string()))?;
         // The last call also frees the snapshot, which takes long.
@@ -104,9 +104,11 @@ impl Upload {
         Ok(())
     }
 
-    pub(crate) async fn finish(mut self) -> Result<u64> {
-        self.put(Content::Base(self.base)).await?;
-        Ok(self.bytes)
+    pub(crate) async fn finish(mut self) -> Result<Object> {
+        let mut object = self.series.object(self.last, Content::Base(self.base));
+        object.bytes = self.part.iter().map(|chunk| chunk.len() as u64).sum();
+        self.put(object.content).await?;
+        Ok(object)
     }
 
     async fn put(&mut self, content: Content) -> Result<()> {

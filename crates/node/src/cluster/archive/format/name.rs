@@ -10,7 +10,7 @@ use quorate_core::{Epoch, NodeId, Position, Timestamp};
 use crate::archive::Point;
 
 /// The uploads of one leader since it has listed the archive. They all show the same log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SeriesId {
     /// Epoch of that leader. Zero for a state that a call has saved.
     pub(crate) epoch: Epoch,
@@ -25,7 +25,7 @@ pub(crate) struct Link {
     pub(crate) upto: Position,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Series {
     pub(crate) id: SeriesId,
     pub(crate) link: Option<Link>,
@@ -39,9 +39,11 @@ pub(crate) enum Content {
     Part { attempt: u32, number: u32 },
     /// Last part of a base. It is written when all others are.
     Base(Base),
+    /// Nothing. It tells that the archive had caught up before the log was dropped.
+    End,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Base {
     /// Random number, because two snapshots of one state may have different bytes.
     pub(crate) attempt: u32,
@@ -103,7 +105,7 @@ impl Object {
         folder.clone().join(format!("{:015}", time.0))
     }
 
-    /// Returns the log index of the state that it holds, or to which its entries are applied.
+    /// Returns the state that it holds, or to which its entries are applied.
     pub(crate) const fn start(&self) -> Point {
         match self.content {
             Content::Piece(first) => {
@@ -172,6 +174,7 @@ impl fmt::Display for Object {
         match self.content {
             Content::Piece(first) => write!(f, "piece-{}-{}", first.position.0, first.time.0)?,
             Content::Part { attempt, number } => write!(f, "part-{attempt}-{number}")?,
+            Content::End => f.write_str("end")?,
             Content::Base(base) => {
                 let gap = u8::from(base.follows_gap);
                 write!(
@@ -190,6 +193,9 @@ impl fmt::Display for Object {
 
 impl Content {
     fn parse(text: &str) -> Option<Self> {
+        if text == "end" {
+            return Some(Self::End);
+        }
         let (word, rest) = text.split_once('-')?;
         Some(match (word, &numbers(rest)?[..]) {
             ("piece", &[index, time]) => Self::Piece(Point::new(Position(index), Timestamp(time))),

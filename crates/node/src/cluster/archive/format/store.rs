@@ -32,6 +32,13 @@ impl Store {
             .map(drop)
     }
 
+    pub(crate) async fn has(&self, path: &Path) -> Result<bool> {
+        match in_time(self.0.head(path)).await {
+            Err(ArchiveError::Store(Error::NotFound { .. })) => Ok(false),
+            found => found.map(|_| true),
+        }
+    }
+
     /// Returns the body of an object.
     pub(crate) async fn get(&self, path: &Path) -> Result<Bytes> {
         let mut bytes = match in_time(async { self.0.get(path).await?.bytes().await }).await {

@@ -32,7 +32,7 @@ fn only_linked_objects_count() {
     let late = "30_piece-9-0_1-0-7";
     assert_eq!(spans(&["5_part-9-0_1-0-7", piece]), []);
     assert_eq!(spans(&[late, piece, "7_piece-6-0_1-0-7", base]), [(5, 30)]);
-    assert_eq!(spans(&[base, late]), [(5, 5)]);
+    assert_eq!(spans(&[base, late, "30_end_0-0-0"]), [(5, 5)]);
     let successor = "12_piece-9-0_3-0-9_1-0-7_8";
     let rival = "20_piece-6-0_2-0-8_1-0-7_5";
     assert_eq!(spans(&[base, piece, late, rival, successor]), [(5, 12)]);
@@ -93,7 +93,9 @@ async fn inventory_has_these_bytes_and_later_logs_complete_it() {
         .get(&Path::from("cluster-7/logs-4-9"))
         .await
         .unwrap();
-    assert_eq!(stored.bytes().await.unwrap(), b"GOLDEN"[..]);
+    let golden = b"QRTARCHV\x01\x04\x09\0\x02\0\x01\x02\x06\x01a\x01k\x01\
+        \x23raft/push/quorum/linearizable/fsync\x01\x05\0\0\0\0\0\0\0\x09\xcb\x02\x0a";
+    assert_eq!(stored.bytes().await.unwrap(), golden[..]);
 
     for (id, name) in [(1, "dropped"), (3, "new")] {
         log.name = name.into();

@@ -47,7 +47,7 @@ impl Archive {
                 found: Vec::new(),
                 bytes: 0,
             };
-            for number in histories.at(from)..=histories.at(to) {
+            for number in 0..histories.0.len() {
                 match search.read(self, &mut histories.0[number]).await {
                     Err(ArchiveError::Damaged(why)) => return Err(histories.unavailable(why)),
                     read => read?,

@@ -1,17 +1,20 @@
 //! The way from a name and a moment to the objects that give its state.
 
 use object_store::path::Path;
-use quorate_core::{Position, Restored, Timestamp};
+use quorate_core::{Position, Restored, Rng, Timestamp};
 
 use super::Offline;
 use super::replay::{Failure, Replay};
 use crate::archive::batch::Batch;
 use crate::archive::format::chain::Chain;
 use crate::archive::format::inventory::{Description, Listed};
-use crate::archive::format::name::Object;
+use crate::archive::format::name::{Content, Object};
 use crate::archive::{Archive, ArchiveError, LogReport, Moment, Point, Result, Span};
 use crate::cluster::machine::AnyMachine;
 use crate::cluster::restore::SKIPPED;
+
+pub(super) const CUT_SHORT: &str =
+    "it was dropped or replaced while its last writes may not have been archived";
 
 /// One log with its objects.
 pub(crate) struct History {
@@ -21,29 +24,50 @@ pub(crate) struct History {
     pub(super) chain: Chain,
     /// Last entry that was ever archived.
     pub(super) last: Point,
+    /// `true` if the archive had caught up before a drop.
+    has_end: bool,
 }
 
 impl History {
     pub(super) async fn list(archive: &Archive, folder: Path, listed: &Listed) -> Result<Self> {
-        let chain = Chain::of(&archive.store.objects(&folder, Timestamp::ZERO).await?);
+        let objects = archive.store.objects(&folder, Timestamp::ZERO).await?;
+        let chain = Chain::of(&objects);
         let found = chain.last().unwrap_or_default();
+        let ends = objects
+            .iter()
+            .filter(|object| object.content == Content::End);
+        let end = ends.map(|object| object.last).max();
+        let known = listed.archived.max(end.unwrap_or_default());
         // A log that has lost entries in a promotion is shorter at a later time.
-        let lacks_end =
-            found.position < listed.archived.position && found.time <= listed.archived.time;
+        let lacks_end = found.position < known.position && found.time <= known.time;
         Ok(Self {
             folder,
             listed: listed.clone(),
             chain,
-            last: if lacks_end { listed.archived } else { found },
+            last: if lacks_end { known } else { found },
+            // A saved state never claims to be the last.
+            has_end: end.is_some() || objects.iter().all(Object::is_saved),
         })
+    }
+
+    pub(super) const fn may_lack_end(&self) -> bool {
+        self.listed.ended.is_some() && !self.has_end
+    }
+
+    /// Returns a number that tells the state at `point` from any other, also in other archives.
+    fn id_of(&self, point: Point) -> u64 {
+        let of_log = u64::from(crc32c::crc32c(self.folder.as_ref().as_bytes()));
+        [point.position.0, point.time.0]
+            .into_iter()
+            .fold(of_log, |id, part| Rng::new(id).next() ^ part)
     }
 
     /// Returns the objects that lead to a moment, from the last base before it. `None` if a state
     /// from them might lack an entry.
     pub(super) fn path_to(&self, mut moment: Moment) -> Option<Vec<Object>> {
         let is_at_end = match moment {
-            Moment::Latest => true,
-            Moment::Index(_) => false,
+            Moment::Latest => !self.may_lack_end(),
+            Moment::Index(_) | Moment::Point(_) => false,
             Moment::Time(time) => self.last.time <= time && time <= self.listed.idle_until,
         };
         if is_at_end {
@@ -71,18 +95,14 @@ impl History {
         Some(path)
     }
 
-    /// Returns `true` if the log had begun at this moment.
-    fn has_begun(&self, moment: Moment) -> bool {
-        let first = self.chain.0.first().map(Object::start);
-        match (moment, first) {
-            (Moment::Latest, _) => true,
-            // An index that has expired must not mean that of a dropped log with the same name.
-            // Only a restored log begins so far above it.
-            (Moment::Index(index), first) => {
-                index.0.saturating_add(SKIPPED / 2) >= first.unwrap_or(self.last).position.0
-            }
-            (Moment::Time(time), first) => first.is_some_and(|first| first.time <= time),
-        }
+    /// Returns `true` if the log had this index, or may have had it.
+    fn may_have(&self, index: Position) -> bool {
+        let first = self.chain.0.first().map_or(self.last, Object::start);
+        // Entries may have expired or not be uploaded, but only a restore gets that far from them.
+        let is_complete = self.listed.ended.is_some() && self.has_end;
+        let later = if is_complete { 0 } else { SKIPPED / 2 };
+        (first.position.0.saturating_sub(SKIPPED / 2)..=self.last.position.0.saturating_add(later))
+            .contains(&index.0)
     }
 }
 
@@ -91,6 +111,8 @@ pub(crate) struct Histories(pub(super) Vec<History>);
 
 /// State of a log at a moment.
 pub(in crate::cluster) struct Built {
+    /// Number that no other archived state has.
+    pub(in crate::cluster) id: u64,
     pub(in crate::cluster) state: Restored<AnyMachine>,
     pub(in crate::cluster) description: Description,
     pub(in crate::cluster) report: LogReport,
@@ -118,11 +140,47 @@ impl Histories {
     }
 
     /// Returns the number of the log that had the name at this moment.
-    pub(super) fn at(&self, moment: Moment) -> usize {
-        self.0
-            .iter()
-            .rposition(|history| history.has_begun(moment))
-            .unwrap_or(0)
+    fn at(&self, moment: Moment) -> Result<usize> {
+        let latest = self.0.len() - 1;
+        match moment {
+            Moment::Latest => Ok(latest),
+            Moment::Time(time) | Moment::Point(Point { time, .. }) => {
+                let has_begun = |history: &History| {
+                    history
+                        .chain
+                        .0
+                        .first()
+                        .is_some_and(|first| first.start().time <= time)
+                };
+                let found = self.0.iter().rposition(has_begun);
+                let fits = |number: &usize| {
+                    !matches!(moment, Moment::Point(_)) || time <= self.0[*number].last.time
+                };
+                found
+                    .filter(fits)
+                    .ok_or_else(|| self.unavailable(lacks(moment)))
+            }
+            Moment::Index(index) => {
+                let mut all = (0..=latest).filter(|number| self.0[*number].may_have(index));
+                let found = all.next().unwrap_or(latest);
+                let why = format!(
+                    "several logs had this name, so index {index} needs its time: use `Moment::before`"
+                );
+                all.next().map_or(Ok(found), |_| Err(self.unavailable(why)))
+            }
+        }
+    }
+
+    /// Returns the [id](Built::id) of the latest state.
+    pub(crate) fn id_of_last(&self) -> u64 {
+        self.0[self.0.len() - 1].id_of(self.last())
+    }
+
+    /// Notes that the latest log has ended, which the inventory may not tell yet.
+    pub(crate) fn end(&mut self) {
+        if let Some(latest) = self.0.last_mut() {
+            latest.listed.ended.get_or_insert(latest.last.time);
+        }
     }
 
     pub(super) fn unavailable(&self, why: String) -> ArchiveError {
@@ -140,7 +198,11 @@ impl Histories {
         offline: &Offline,
         batch: &Batch<'_>,
     ) -> Result<Built> {
-        let number = self.at(moment);
+        let number = self.at(moment)?;
+        let moment = match moment {
+            Moment::Point(point) => Moment::Index(point.position),
+            other => other,
+        };
         let mut damage = Vec::new();
         while let Some(path) = self.0[number].path_to(moment) {
             let history = &self.0[number];
@@ -157,6 +219,7 @@ impl Histories {
                     let mut report = LogReport::new(&description.name, point);
                     report.notes = damage;
                     return Ok(Built {
+                        id: history.id_of(point),
                         state,
                         description,
                         report,
@@ -173,9 +236,18 @@ impl Histories {
         Err(self.unavailable(match moment {
             _ if !damage.is_empty() => damage.join(", and "),
             _ if last == Point::default() => "the log has never been uploaded".to_owned(),
+            Moment::Latest if self.0[number].may_lack_end() => {
+                format!("{CUT_SHORT}: choose a moment")
+            }
             Moment::Latest => format!("the log was archived up to {last}, but objects are missing"),
-            Moment::Index(index) => format!("the archive does not have index {index}"),
-            Moment::Time(_) => format!("the archive does not have the state at {moment}"),
+            _ => lacks(moment),
         }))
+    }
+}
+
+fn lacks(moment: Moment) -> String {
+    match moment {
+        Moment::Index(index) => format!("the archive does not have index {index}"),
+        _ => format!("the archive does not have the state at {moment}"),
     }
 }

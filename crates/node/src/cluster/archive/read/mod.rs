@@ -166,10 +166,13 @@ impl Source {
                 ""
             };
             let logs = inventory.living().len();
-            format!(
-                "{cluster} ({whose}{logs} logs, last listed {})",
-                Moment::Time(inventory.version.time)
-            )
+            match inventory.version.time {
+                Timestamp::ZERO => format!("{cluster} ({whose}{logs} logs, too new to be listed)"),
+                time => format!(
+                    "{cluster} ({whose}{logs} logs, last listed {})",
+                    Moment::Time(time)
+                ),
+            }
         };
         Err(ArchiveError::Refused(format!(
             "the store has several clusters. Choose one with `Archive::of_cluster`: {}",

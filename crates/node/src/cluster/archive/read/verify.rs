@@ -1,6 +1,6 @@
 //! The check of an archive.
 
-use super::history::{Histories, History};
+use super::history::{CUT_SHORT, Histories, History};
 use super::replay::{Failure, Replay};
 use super::{Offline, Source};
 use crate::archive::batch::{Batch, Job};
@@ -52,11 +52,14 @@ async fn verify(
     }
     let mut history = History::list(batch.archive, folder.clone(), listed).await?;
     let mut report = LogReport::new(name, history.last);
-    report.notes.extend(
-        listed
-            .ended
-            .map(|_| "it was dropped or replaced".to_owned()),
-    );
+    if history.may_lack_end() {
+        report = report.with(CUT_SHORT);
+    } else if listed.ended.is_some() {
+        report = report.with("it was dropped or replaced");
+    }
+    if listed.ended.is_none() && listed.archived == Point::default() {
+        report = report.with("no list of logs confirms its end yet");
+    }
     // Each fault, with the entry before which it lies.
     let mut faults = find_gaps(&history, &mut report.notes);
     let objects: Vec<Object> = history

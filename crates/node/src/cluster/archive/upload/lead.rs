@@ -15,8 +15,8 @@ use quorate_host::engine::ArchiveStatus;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 
-use super::Archiver;
 use super::tail::Tail;
+use super::{Archiver, UploadRequest};
 use crate::Node;
 use crate::archive::format::Digest;
 use crate::archive::format::piece::Piece;
@@ -60,7 +60,10 @@ struct State {
     /// Time since which something waits for its upload.
     waiting_since: Option<Instant>,
     archived: Point,
+    wanted_base: Position,
     failure: Option<String>,
+    /// Error of the last run of each [`Chore`].
+    chores: [Option<String>; 2],
     gap: Option<(Instant, (Position, Position))>,
 }
 
@@ -94,6 +97,22 @@ impl Look {
     }
 }
 
+/// Work without which nothing expires.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Chore {
+    Base,
+    Sweep,
+}
+
+fn shortened(error: &ArchiveError) -> String {
+    let text = error.to_string();
+    let mut chars: Vec<_> = text.chars().filter(|char| !char.is_control()).collect();
+    if chars.len() > 2 * FAILURE_CHARS {
+        chars.splice(FAILURE_CHARS..chars.len() - FAILURE_CHARS, ['…']);
+    }
+    chars.into_iter().collect()
+}
+
 fn leads(replica: Replica<'_>, epoch: Epoch) -> bool {
     let status = replica.status();
     status.role == RoleKind::Leader && status.epoch == epoch
@@ -116,7 +135,9 @@ impl Lead {
                 is_hastened: false,
                 waiting_since: Some(Instant::now()),
                 archived: Point::default(),
+                wanted_base: Position::ZERO,
                 failure: None,
+                chores: [None, None],
                 gap: None,
             }),
             news: Notify::new(),
@@ -167,12 +188,20 @@ impl Lead {
         }
     }
 
-    pub(super) fn hasten(&self, upto: Position) {
+    pub(super) fn on_request(&self, request: UploadRequest) {
         let mut state = lock(&self.state);
-        if state.archived.position < upto {
-            state.is_hastened = true;
-            self.news.notify_one();
+        state.is_hastened |= state.archived.position < request.upto;
+        if request.wants_base {
+            state.wanted_base = state.wanted_base.max(request.upto);
         }
+        self.news.notify_one();
+    }
+
+    /// Returns the log index that a base has been asked to include.
+    pub(super) fn wanted_base(&self) -> Position {
+        let state = lock(&self.state);
+        // The log may have lost that entry.
+        state.wanted_base.min(state.archived.position)
     }
 
     const fn is_urgent(&self, state: &State) -> bool {
@@ -297,16 +326,18 @@ impl Lead {
         // Only the first is kept: each other text would be news to all hosts.
         lock(&self.state).failure.get_or_insert_with(|| {
             tracing::warn!(log, %error, "cannot write to the archive: trying again");
-            let mut chars: Vec<_> = error
-                .to_string()
-                .chars()
-                .filter(|char| !char.is_control())
-                .collect();
-            if chars.len() > 2 * FAILURE_CHARS {
-                chars.splice(FAILURE_CHARS..chars.len() - FAILURE_CHARS, ['…']);
-            }
-            chars.into_iter().collect()
+            shortened(error)
         });
+    }
+
+    /// Notes the outcome of work beside the pieces, and returns its value.
+    pub(super) fn on_chore<T>(&self, chore: Chore, log: &str, outcome: Result<T>) -> Option<T> {
+        let failure = &mut lock(&self.state).chores[chore as usize];
+        *failure = outcome.as_ref().err().map(|error| {
+            tracing::warn!(log, %error, ?chore, "the archive cannot let old objects expire");
+            failure.take().unwrap_or_else(|| shortened(error))
+        });
+        outcome.ok()
     }
 
     pub(super) fn on_gap(&self, after: Position, before: Position) {
@@ -328,6 +359,7 @@ impl Lead {
             time: state.archived.time,
             behind,
             delay: (behind >= patience).then(|| why.to_owned()),
+            growth: state.chores.iter().flatten().next().cloned(),
             gap: gap.map(|(_, gap)| gap),
         }
     }

@@ -23,6 +23,7 @@ use std::time::Duration;
 use quorate_cluster::{CopyId, Health, Keeper, LogId};
 use quorate_core::{Durability, Policy, Position, RoleKind};
 use quorate_host::engine::ArchiveStatus;
+use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 use tracing::Instrument;
@@ -44,6 +45,14 @@ const REQUESTS_MAX: usize = 16;
 const BASES_MAX: usize = 2;
 /// Time for the last uploads of a host that stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The only message between the programs of two hosts. Its fields never change.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(in crate::cluster) struct UploadRequest {
+    pub(super) log: LogId,
+    pub(super) upto: Position,
+    pub(super) wants_base: bool,
+}
 
 /// The part of a host that uploads.
 pub(in crate::cluster) struct Archiver {
@@ -164,10 +173,11 @@ impl Archiver {
     }
 
     /// Uploads a log at once, if this host leads it and has not archived this index.
-    pub(in crate::cluster) fn hasten(&self, log: LogId, upto: Position) {
+    pub(in crate::cluster) fn on_request(&self, request: UploadRequest) {
+        let log = request.log;
         let copies = CopyId::new(log, 0)..=CopyId::new(log, u32::MAX);
         for (_, lead) in lock(&self.leads).range(copies) {
-            lead.hasten(upto);
+            lead.on_request(request);
         }
     }
 

@@ -1,14 +1,14 @@
 //! The task of the catalog's leader: it keeps the inventory, and deletes logs that have long ended.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_cluster::{Catalog, LogId};
-use quorate_core::{ReadLevel, Timestamp};
+use quorate_core::{NodeId, ReadLevel, Timestamp};
 use tokio::time::{Instant, sleep};
 
-use super::lead::Lead;
+use super::lead::{Chore, Lead};
 use super::{Archiver, retention};
 use crate::archive::format::inventory::{ClusterFolder, Description, Inventory, Key, Listed};
 use crate::archive::moment::before;
@@ -26,6 +26,8 @@ struct Registrar {
     listed_at: Instant,
     /// `true` once the inventory has the logs of that listing.
     is_complete: bool,
+    /// Hosts of which this store has shown an upload since then.
+    checked: BTreeSet<NodeId>,
 }
 
 pub(super) async fn run(archiver: Arc<Archiver>, lead: Arc<Lead>) {
@@ -85,10 +87,11 @@ async fn update(
             listed.idle_until = before(now, archived.behind + REPORT_AGE_MAX);
         }
     }
-    // First, because a store may refuse all deletes.
+    // A full store takes only deletes, and another may refuse those.
+    let expired = this.expire(archive, before(now, archive.window)).await;
+    lead.on_chore(Chore::Sweep, "catalog", expired);
     this.write_news().await?;
-    this.expire(archive, before(now, archive.window)).await?;
-    this.write_news().await?;
+    this.check_stores(archiver, &reported).await?;
     Ok(this)
 }
 
@@ -121,6 +124,7 @@ impl Registrar {
             inventory,
             listed_at: Instant::now(),
             is_complete: false,
+            checked: BTreeSet::new(),
         })
     }
 
@@ -134,6 +138,38 @@ impl Registrar {
         if !self.stored.as_ref().is_some_and(is_same) {
             self.root.write(&mut self.inventory).await?;
             self.stored = Some(self.inventory.logs.clone());
+        }
+        Ok(())
+    }
+
+    /// Fails if a host uploads to another store, such as a directory of its own.
+    async fn check_stores(
+        &mut self,
+        archiver: &Archiver,
+        reported: &BTreeMap<LogId, Archived>,
+    ) -> Result<()> {
+        let health = Arc::clone(&archiver.views.borrow().health);
+        for (key, listed) in &self.inventory.logs {
+            let leader = health.log_with_id(key.log).and_then(|log| log.leader);
+            let Some(host) =
+                leader.filter(|host| reported.contains_key(&key.log) && self.checked.insert(*host))
+            else {
+                continue;
+            };
+            let folder = key.folder(self.root.cluster);
+            let objects = archiver
+                .archive
+                .store
+                .objects(&folder, listed.archived.time)
+                .await?;
+            if objects
+                .iter()
+                .all(|object| object.last.position < listed.archived.position)
+            {
+                let why =
+                    format!("it lacks the uploads of host {host}. All hosts need the same store");
+                return Err(ArchiveError::Refused(why));
+            }
         }
         Ok(())
     }

@@ -31,19 +31,24 @@ pub(super) fn period(archive: &Archive) -> Duration {
 
 impl Uploader {
     /// Checks that the archive reaches the cursor, and deletes what has expired.
-    pub(super) fn sweep_behind(&self, cursor: &Cursor) -> BoxFuture<'static, Result<Verdict>> {
+    pub(super) fn sweep_behind(
+        &self,
+        cursor: Option<&Cursor>,
+    ) -> BoxFuture<'static, Result<Verdict>> {
         let archiver = Arc::clone(&self.archiver);
         let lead = Arc::clone(&self.lead);
         let folder = self.folder.clone();
         let policy = self.policy;
-        let Cursor { series, end, .. } = *cursor;
+        let end = cursor.map(Cursor::end).unwrap_or_default();
         Box::pin(async move {
             let _turn = archiver.retention.acquire().await;
             let Archive { store, window, .. } = &archiver.archive;
             let oldest = before(lead.now(policy).await?, *window);
             let listed = store.objects(&folder, Timestamp::ZERO).await?;
             let chain = Chain::of(&listed);
-            let is_deposed = listed.iter().any(|object| object.series.id > series.id);
+            let is_deposed = listed
+                .iter()
+                .any(|object| object.series.id.epoch > lead.epoch);
             if is_deposed
                 || chain
                     .spans()

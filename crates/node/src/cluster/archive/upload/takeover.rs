@@ -6,8 +6,7 @@ use quorate_core::{EntryStamp, Epoch, Position, Timestamp};
 use tokio::time::sleep;
 
 use super::lead::Look;
-use super::uploader::{Cursor, LastBase, PIECES_MAX, Uploader};
-use crate::archive::format::OBJECT_BYTES;
+use super::uploader::{Cursor, PIECES_MAX, Uploader};
 use crate::archive::format::chain::Chain;
 use crate::archive::format::name::{Object, Series};
 use crate::archive::moment::before;
@@ -75,15 +74,15 @@ impl Uploader {
             self.upload_base(cursor.series, &look, snapshot, true)
                 .await?,
         );
-        let (after, before) = (cursor.end.position, look.last.position);
+        let after = cursor.end().position;
+        let before = look.last.position;
         if cursor.series.link.is_some() && after.next() < before {
             tracing::warn!(log = self.description.name, %after, %before, "the archive has a gap");
             self.lead.on_gap(after, before);
         }
-        cursor.end = look.last;
+        cursor.last = cursor.base;
         cursor.pieces = 0;
         cursor.bytes = 0;
-        cursor.has_objects = true;
         self.lead.on_archived(look.last, look.at);
         Ok(())
     }
@@ -141,7 +140,7 @@ impl Uploader {
         );
         let cursor = cursor_behind(&kept, series);
         Ok(Found {
-            is_at_end: chain.last() == Some(cursor.end),
+            is_at_end: chain.last() == Some(cursor.end()),
             cursor,
             is_seamless,
         })
@@ -177,20 +176,11 @@ impl Uploader {
 
 fn cursor_behind(kept: &[Object], series: Series) -> Cursor {
     let pieces = kept.iter().rev().take_while(|object| object.is_piece());
-    let base = kept.iter().rev().find_map(|object| {
-        let base = object.base()?;
-        Some(LastBase {
-            time: object.last.time,
-            bytes: u64::from(base.parts) * OBJECT_BYTES + object.bytes,
-            rules: base.rules,
-        })
-    });
     Cursor {
         series,
-        end: kept.last().map(|object| object.last).unwrap_or_default(),
-        base,
+        last: kept.last().copied(),
+        base: kept.iter().rfind(|object| !object.is_piece()).copied(),
         pieces: pieces.clone().count() as u32,
         bytes: pieces.map(|object| object.bytes).sum(),
-        has_objects: false,
     }
 }

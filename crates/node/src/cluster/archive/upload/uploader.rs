@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use object_store::path::Path;
 use quorate_cluster::CopyId;
-use quorate_core::{Policy, SnapshotSource, Timestamp};
+use quorate_core::{Policy, SnapshotSource};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Archiver;
-use super::lead::{Lead, Look};
+use super::lead::{Chore, Lead, Look};
 use super::retention::{self, Verdict};
+use crate::archive::format::OBJECT_BYTES;
 use crate::archive::format::base::{Form, Head, Upload};
 use crate::archive::format::inventory::{Description, Key};
-use crate::archive::format::name::{Content, Series};
+use crate::archive::format::name::{Content, Object, Series};
 use crate::archive::moment::before;
 use crate::archive::{ArchiveError, Moment, Point, Result};
 use crate::cluster::view::View;
@@ -33,21 +34,23 @@ const LINGER: Duration = Duration::from_secs(600);
 /// End of the archive of a log, as its uploader knows it.
 pub(super) struct Cursor {
     pub(super) series: Series,
-    pub(super) end: Point,
-    pub(super) base: Option<LastBase>,
+    /// Object that the next piece follows.
+    pub(super) last: Option<Object>,
+    pub(super) base: Option<Object>,
     /// Number of the pieces behind that base.
     pub(super) pieces: u32,
     /// Their size.
     pub(super) bytes: u64,
-    /// `true` once the series has an object.
-    pub(super) has_objects: bool,
 }
 
-#[derive(Clone, Copy)]
-pub(super) struct LastBase {
-    pub(super) time: Timestamp,
-    pub(super) bytes: u64,
-    pub(super) rules: u32,
+impl Cursor {
+    pub(super) fn end(&self) -> Point {
+        self.last.map(|object| object.last).unwrap_or_default()
+    }
+
+    fn has_own_objects(&self) -> bool {
+        self.last.is_some_and(|object| object.series == self.series)
+    }
 }
 
 pub(super) struct Uploader {
@@ -58,7 +61,7 @@ pub(super) struct Uploader {
     pub(super) policy: Policy,
     build: Option<String>,
     /// The upload of a base, beside which pieces go on.
-    base: JoinSet<Result<LastBase>>,
+    base: JoinSet<Result<Object>>,
     sweep: JoinSet<Result<Verdict>>,
     sweep_at: Instant,
 }
@@ -133,7 +136,12 @@ impl Uploader {
                         self.lead.on_failure(&self.description.name, &error);
                     }
                     // Until the series has an object, a deposed leader may delete what it links to.
-                    cursor.take_if(|cursor| !cursor.has_objects);
+                    cursor.take_if(|cursor| !cursor.has_own_objects());
+                    // The store may be full of expired objects.
+                    if !is_last && self.sweep_at <= Instant::now() {
+                        self.sweep_at = Instant::now() + retention::period(&self.archiver.archive);
+                        let _ = self.sweep_behind(None).await;
+                    }
                     self.archiver.pause(failures).await;
                     failures += 1;
                 }
@@ -157,13 +165,13 @@ impl Uploader {
             }
             None => (self.lead.look().await?, None),
         };
-        while cursor.end.position < look.last.position {
+        while cursor.end().position < look.last.position {
             if !self.upload_piece(cursor, &look).await? {
                 *place = None;
                 return Ok(());
             }
         }
-        self.lead.on_archived(cursor.end, look.at);
+        self.lead.on_archived(cursor.end(), look.at);
         // Only now, so that no crash leaves a gap before the base.
         if let Some((snapshot, turn)) = base {
             let upload = self.upload_base(cursor.series, &look, snapshot, false);
@@ -178,10 +186,10 @@ impl Uploader {
         Ok(())
     }
 
-    /// Uploads the next entries. Returns `false` if they are gone.
+    /// Uploads the next entries. Returns `false` if they are gone, or the object before them is.
     async fn upload_piece(&self, cursor: &mut Cursor, look: &Look) -> Result<bool> {
         let _turn = self.archiver.requests.acquire().await;
-        let Some(mut piece) = self.lead.page(cursor.end.position.next()).await? else {
+        let Some(mut piece) = self.lead.page(cursor.end().position.next()).await? else {
             return Ok(false);
         };
         let mut weight = piece.entries.weight();
@@ -194,22 +202,26 @@ impl Uploader {
             piece.append(page);
         }
         piece.end_at(Moment::Index(look.last.position));
-        let last = piece.last_behind(cursor.end);
+        let last = piece.last_behind(cursor.end());
         let first = Point::new(piece.first(), piece.times().next().unwrap_or(last.time));
         piece.head.digest = look.digest.filter(|_| last.position == look.last.position);
         piece.head.build.clone_from(&self.build);
         let body = spawn_blocking(move || piece.encode()).await?;
         let bytes: usize = body.iter().map(bytes::Bytes::len).sum();
-        let path = cursor
-            .series
-            .object(last, Content::Piece(first))
-            .path(&self.folder);
-        self.archiver.archive.store.put(&path, body).await?;
+        let object = cursor.series.object(last, Content::Piece(first));
+        let store = &self.archiver.archive.store;
+        store.put(&object.path(&self.folder), body).await?;
+        // The store may be another one by now, such as the empty directory below a lost mount.
+        if let Some(former) = cursor.last
+            && !store.has(&former.path(&self.folder)).await?
+        {
+            self.lead.on_loss();
+            return Ok(false);
+        }
         self.lead.release(last.position);
-        cursor.end = last;
+        cursor.last = Some(object);
         cursor.pieces += 1;
         cursor.bytes += bytes as u64;
-        cursor.has_objects = true;
         Ok(true)
     }
 
@@ -219,7 +231,7 @@ impl Uploader {
         look: &Look,
         snapshot: Box<dyn SnapshotSource>,
         follows_gap: bool,
-    ) -> BoxFuture<'static, Result<LastBase>> {
+    ) -> BoxFuture<'static, Result<Object>> {
         let head = Head {
             form: Form::Replica(look.epoch),
             digest: look.digest,
@@ -231,14 +243,9 @@ impl Uploader {
             look.last,
             head,
         );
-        let rules = self.rules(look.version);
-        let time = look.last.time;
-        upload.base.rules = rules;
+        upload.base.rules = self.rules(look.version);
         upload.base.follows_gap = follows_gap;
-        Box::pin(async move {
-            let bytes = upload.send(snapshot, &|_| ()).await?;
-            Ok(LastBase { time, bytes, rules })
-        })
+        Box::pin(async move { upload.send(snapshot, &|_| ()).await })
     }
 
     fn rules(&self, version: u16) -> u32 {
@@ -250,13 +257,16 @@ impl Uploader {
 
     fn is_base_due(&self, cursor: &Cursor) -> bool {
         let version = self.lead.node.handle.version.load(Ordering::Relaxed);
-        let is_outdated = |base: LastBase| {
+        let is_outdated = |object: Object| {
+            let base = object.base().unwrap_or_default();
+            let bytes = u64::from(base.parts) * OBJECT_BYTES + object.bytes;
             cursor.pieces >= PIECES_MAX
-                || cursor.bytes > base.bytes.max(PIECE_BYTES_MIN)
+                || cursor.bytes > bytes.max(PIECE_BYTES_MIN)
+                || object.last.position < self.lead.wanted_base()
                 // A later program may be unable to run the commands before a switch.
                 || base.rules != self.rules(version)
                 // Only a later base lets old data expire.
-                || base.time < before(cursor.end.time, self.archiver.archive.window / 2)
+                || object.last.time < before(cursor.end().time, self.archiver.archive.window / 2)
         };
         self.base.is_empty() && cursor.base.is_none_or(is_outdated)
     }
@@ -274,22 +284,25 @@ impl Uploader {
                 () = self.lead.ended() => return Some(cursor),
                 Some(Ok(uploaded)) = self.base.join_next(), if !self.base.is_empty() => {
                     base_at = Instant::now() + interval;
-                    cursor.base = uploaded
-                        .inspect_err(|error| tracing::warn!(log, %error, "cannot archive a base"))
-                        .ok();
+                    cursor.base = self.lead.on_chore(Chore::Base, log, uploaded);
+                    // The piece that ends at a base expires before that does.
+                    let end = cursor.end().position;
+                    let at_end = cursor.base.filter(|base| base.last.position == end);
+                    cursor.last = at_end.or(cursor.last);
                 }
-                Some(Ok(verdict)) = self.sweep.join_next(), if !self.sweep.is_empty() => match verdict {
-                    Ok(Verdict::Sound) => {}
-                    Ok(Verdict::DamagedBase) => cursor.base = None,
-                    Ok(Verdict::Broken) => {
-                        self.lead.on_loss();
-                        return None;
+                Some(Ok(swept)) = self.sweep.join_next(), if !self.sweep.is_empty() => {
+                    match self.lead.on_chore(Chore::Sweep, log, swept) {
+                        Some(Verdict::Sound) | None => {}
+                        Some(Verdict::DamagedBase) => cursor.base = None,
+                        Some(Verdict::Broken) => {
+                            self.lead.on_loss();
+                            return None;
+                        }
                     }
-                    Err(error) => tracing::warn!(log, %error, "cannot delete expired objects"),
-                },
+                }
                 () = sleep_until(self.sweep_at), if self.sweep.is_empty() => {
                     self.sweep_at = Instant::now() + retention::period(&self.archiver.archive);
-                    let sweep = self.sweep_behind(&cursor);
+                    let sweep = self.sweep_behind(Some(&cursor));
                     self.sweep.spawn(sweep);
                 }
                 () = sleep_until(due.unwrap_or(base_at)), if due.is_some() => return Some(cursor),
