@@ -7,6 +7,8 @@ if [ $# -eq 0 ]; then
         --config "target.'cfg(unix)'.runner = ['unshare', '-rn', 'crates/s3-test/run.sh']"
 fi
 
+# Cargo calls this script again, with the program, in the new namespace.
+[ -z "$(ip link show up)" ] || { echo "run.sh takes no arguments" >&2; exit 2; }
 ip link set lo up
 dir=$(mktemp -d)
 trap 'kill -9 "$server"; wait "$server" 2>/dev/null || true; rm -rf "$dir"' EXIT
