@@ -54,6 +54,13 @@ fn no_missing_or_damaged_object_of_an_archive_gives_an_earlier_state() {
                     check(&Archive::new(Arc::new(broken)), &wanted, is_missing).await;
                 }
             }
+            all.delete(objects(&all, "_piece").await.last().unwrap())
+                .await?;
+            let shortened = Archive::new(Arc::new(all));
+            assert_fails(
+                ids_at(&shortened, "a", Moment::Latest).await,
+                "objects are missing",
+            );
             Ok(())
         });
     });
