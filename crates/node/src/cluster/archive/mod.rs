@@ -75,17 +75,20 @@ impl Archive {
         }
     }
 
-    /// Uses a directory, and syncs each file. All hosts of a cluster have to see the same one.
+    /// Uses a directory, and syncs each file. All hosts of a cluster have to see the same one. If it
+    /// is missing, it is created for its owner alone.
     ///
     /// # Errors
     /// [`ArchiveError::Io`] if it is missing and cannot be created.
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "a simulation takes a store in memory"
-    )]
     pub fn directory(path: impl AsRef<Path>) -> Result<Self> {
         let path = path.as_ref();
-        std::fs::create_dir_all(path).map_err(ArchiveError::at(path))?;
+        let mut builder = std::fs::DirBuilder::new();
+        #[cfg(unix)]
+        std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+        builder
+            .recursive(true)
+            .create(path)
+            .map_err(ArchiveError::at(path))?;
         let store = LocalFileSystem::new_with_prefix(path)?;
         Ok(Self::new(Arc::new(
             store.with_fsync(true).with_automatic_cleanup(true),

@@ -39,7 +39,8 @@ impl Cluster {
     /// [`Self::restore_all`]. The states do not show the same moment. `level` is that of
     /// [`Self::backup`].
     ///
-    /// Earlier states stay in the archive, and nothing deletes them.
+    /// Earlier states stay in the archive, and nothing deletes them. The store has to take 8 MiB
+    /// within 20 s, or a larger log times out.
     ///
     /// # Errors
     /// [`ArchiveError::Incomplete`] with each log that has failed. [`ArchiveError::Refused`] if the

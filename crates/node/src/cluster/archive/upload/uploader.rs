@@ -119,7 +119,9 @@ impl Uploader {
         loop {
             let is_last = self.lead.has_ended();
             self.lead.on_work();
-            match Box::pin(self.catch_up(&mut cursor)).await {
+            // While the store fails, each attempt would copy the state in vain.
+            let may_copy = failures == 0 && !is_last;
+            match Box::pin(self.catch_up(&mut cursor, may_copy)).await {
                 Ok(()) if is_last => return,
                 Ok(()) => {
                     failures = 0;
@@ -150,13 +152,13 @@ impl Uploader {
     }
 
     /// Uploads all that is applied now. It leaves no cursor if entries are gone.
-    async fn catch_up(&mut self, place: &mut Option<Cursor>) -> Result<()> {
+    async fn catch_up(&mut self, place: &mut Option<Cursor>, may_copy: bool) -> Result<()> {
         if place.is_none() {
             self.base = JoinSet::new();
             *place = self.take_over().await?;
         }
         let Some(cursor) = place else { return Ok(()) };
-        let is_due = self.is_base_due(cursor) && !self.lead.has_ended();
+        let is_due = may_copy && self.is_base_due(cursor);
         let turn = is_due.then(|| Arc::clone(&self.archiver.bases).try_acquire_owned().ok());
         let (look, base) = match turn.flatten() {
             Some(turn) => {
