@@ -158,12 +158,12 @@ impl<S: StateMachine> Calls<S> {
         let retry_after = self.retry_after();
         let turn = self
             .exports
-            .take_turn()
+            .take_turn(id)
             .ok_or(RequestError::Overloaded { retry_after })?;
         let copy = |state: &S, stamp: ReadStamp| (stamp.applied, state.snapshot());
         let (position, snapshot) = self.node.read(options, copy).await?;
         let has_lengths = self.codec.needs_its_chunks;
-        self.exports.open(id, turn, Box::new(snapshot), has_lengths);
+        Exports::open(turn, Box::new(snapshot), has_lengths);
         Ok((
             position.get(),
             if has_lengths {

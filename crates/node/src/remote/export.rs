@@ -94,6 +94,12 @@ pub(super) struct Exports {
     open: Mutex<Option<(u64, mpsc::Sender<Wanted>)>>,
 }
 
+/// An export that has yet to get its snapshot.
+pub(super) struct Turn {
+    permit: OwnedSemaphorePermit,
+    requests: mpsc::Receiver<Wanted>,
+}
+
 impl Exports {
     pub(super) fn new() -> Self {
         Self {
@@ -102,21 +108,22 @@ impl Exports {
         }
     }
 
-    pub(super) fn take_turn(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.turn).try_acquire_owned().ok()
+    /// Begins an export, unless there is another. The client can end it from now on, because a
+    /// request that was held up arrives together with its end.
+    pub(super) fn take_turn(&self, id: u64) -> Option<Turn> {
+        let permit = Arc::clone(&self.turn).try_acquire_owned().ok()?;
+        let (sender, requests) = mpsc::channel(1);
+        *lock(&self.open) = Some((id, sender));
+        Some(Turn { permit, requests })
     }
 
-    pub(super) fn open(
-        &self,
-        id: u64,
-        turn: OwnedSemaphorePermit,
-        snapshot: Box<dyn SnapshotSource>,
-        has_lengths: bool,
-    ) {
-        let (sender, mut requests) = mpsc::channel::<Wanted>(1);
-        *lock(&self.open) = Some((id, sender));
+    pub(super) fn open(turn: Turn, snapshot: Box<dyn SnapshotSource>, has_lengths: bool) {
+        let Turn {
+            permit,
+            mut requests,
+        } = turn;
         spawn(async move {
-            let _turn = turn;
+            let _permit = permit;
             let mut pieces = prepare(snapshot, has_lengths).await;
             let (mut count, mut last) = (0, Bytes::new());
             while let Ok(Some((number, answer))) = timeout(IDLE_MAX, requests.recv()).await {
@@ -199,4 +206,12 @@ fn chunks_of_any_size_come_back_from_their_pieces() {
     };
     assert!(read(true) == chunks);
     assert!(read(false).concat() == chunks.concat());
+}
+
+#[test]
+fn export_can_be_ended_before_it_has_its_snapshot() {
+    let exports = Exports::new();
+    let turn = exports.take_turn(7).expect("it is the first");
+    exports.close(7);
+    assert!(turn.requests.is_closed());
 }
