@@ -267,6 +267,8 @@ fn spawn<S: StateMachine>(mut task: Box<Task<S>>) -> Running<S> {
         let stopped = task.run().await;
         (task, stopped)
     };
+    #[cfg(all(feature = "simulation", tokio_unstable))]
+    let run = crate::tasks::halt_at_panic(run);
     tokio::spawn(run.in_current_span())
 }
 

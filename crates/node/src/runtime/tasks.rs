@@ -44,11 +44,29 @@ impl<T: 'static> Future for Spawned<T> {
 /// Does what [`tokio::spawn`] does.
 pub fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Spawned<T> {
     fn start(work: BoxFuture<'static, AnyOutput>) -> JoinHandle<AnyOutput> {
+        #[cfg(all(feature = "simulation", tokio_unstable))]
+        let work = halt_at_panic(work);
         tokio::spawn(work)
     }
     // Within the block below, an unboxed future would take its space twice.
     let work = boxed(work);
     Spawned::of(start(Box::pin(async { Box::new(work.await) as AnyOutput })))
+}
+
+/// Lets a task stand still after a panic that has failed a simulation.
+///
+/// A seeded runtime would drop all tasks while it holds its queue. Each destructor that wakes a task
+/// then panics, and two in one task abort the process.
+#[cfg(all(feature = "simulation", tokio_unstable))]
+pub(crate) async fn halt_at_panic<T>(work: impl Future<Output = T>) -> T {
+    use std::panic::{AssertUnwindSafe, resume_unwind};
+
+    let has_failed = || super::simulated::Record::current().is_some_and(|run| run.has_failed());
+    match futures_util::FutureExt::catch_unwind(AssertUnwindSafe(work)).await {
+        Ok(output) => output,
+        Err(_) if has_failed() => std::future::pending().await,
+        Err(panic) => resume_unwind(panic),
+    }
 }
 
 /// Does what [`tokio::task::spawn_blocking`] does.
