@@ -14,7 +14,7 @@ use self::tenant::{Command, Tenant};
 static HEAP: PeakAlloc = PeakAlloc;
 
 const HOSTS: u64 = 3;
-/// The amount that `docs/hosts.md` states for each log.
+/// The amount that `docs/library/hosts.md` states for each log.
 const LOG_BYTES: u64 = 256 << 10;
 
 /// Gives each size a log. Each client writes to one log after the other, for so many rounds.

@@ -42,7 +42,7 @@ pub(crate) const VALGRIND: Need = Need::new("valgrind", "valgrind --version");
 pub(crate) const GUNGRAUN: Need = Need::new("gungraun-runner", "gungraun-runner --version");
 pub(crate) const SEMVER: Need = Need::new("cargo-semver-checks", "cargo semver-checks --version");
 pub(crate) const TARGETS: Need = Need::new(
-    "Rust's targets for other systems (docs/testing.md)",
+    "Rust's targets for other systems (docs/internals/testing.md)",
     "xtask/cross.sh --probe",
 );
 

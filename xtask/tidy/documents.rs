@@ -7,9 +7,9 @@ use anyhow::Result;
 
 use super::workspace::Workspace;
 
-const SCENARIOS: &str = "docs/scenarios.md";
-const CODE_MAP: &str = "docs/code-map.md";
-/// The letters of `docs/scenarios.md`, each with its highest number.
+const SCENARIOS: &str = "crates/sim/SCENARIOS.md";
+const CODE_MAP: &str = "crates/README.md";
+/// The letters of `crates/sim/SCENARIOS.md`, each with its highest number.
 #[rustfmt::skip]
 const LETTERS: [(char, u32); 12] = [
     ('D', 6), ('E', 4), ('C', 12), ('T', 3), ('A', 11), ('R', 30),

@@ -33,8 +33,8 @@ const RULES: [Rule; 15] = [
     ("the libraries name no flag of the server", messages::check_flags),
     ("every relative link in the documentation leads somewhere", documents::check_links),
     ("the code in the README is an example that is compiled", source::check_readme),
-    ("docs/scenarios.md has every letter, and what it names exists", documents::check_scenarios),
-    ("what docs/code-map.md names exists", documents::check_code_map),
+    ("crates/sim/SCENARIOS.md has every letter, and what it names exists", documents::check_scenarios),
+    ("what crates/README.md names exists", documents::check_code_map),
     ("no file below a target folder is under version control", source::check_built),
 ];
 

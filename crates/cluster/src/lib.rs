@@ -8,7 +8,7 @@
 //! ```
 //! This crate has no threads, sockets, files or clocks. A driver shows the [`Keeper`] the logs of
 //! its host, and carries out the [`Action`]s that it returns. So `quorate-node` and the simulator
-//! run the same code. `docs/cluster.md` says what a user sees of these rules.
+//! run the same code. `docs/library/cluster.md` says what a user sees of these rules.
 //!
 //! ```
 //! use quorate_cluster::{Catalog, HostRecord, LogSpec, Order};

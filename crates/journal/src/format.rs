@@ -1,4 +1,4 @@
-//! Encoding of segment headers and record headers, as described in `docs/journal.md`.
+//! Encoding of segment headers and record headers, as described in `crates/journal/FORMAT.md`.
 //!
 //! All numbers are little-endian. Every checksum is CRC-32C.
 

@@ -36,7 +36,7 @@
 //! # Ok::<(), quorate_journal::JournalError>(())
 //! ```
 //!
-//! `docs/journal.md` describes the files byte by byte.
+//! `crates/journal/FORMAT.md` describes the files byte by byte.
 #![forbid(unsafe_code)]
 
 mod batch;

@@ -209,7 +209,7 @@ mod tests {
         }
     }
 
-    /// The bytes described in docs/journal.md. All later versions must read them.
+    /// The bytes described in crates/journal/FORMAT.md. All later versions must read them.
     #[test]
     fn the_format_is_the_documented_one() {
         let disk = MemDisk::new();

@@ -1,4 +1,4 @@
-//! Crashes and failures at every single disk call (W1, W5 and W6 in `docs/scenarios.md`).
+//! Crashes and failures at every single disk call (W1, W5 and W6 in `crates/sim/SCENARIOS.md`).
 
 use crate::common::{History, Step, config, entry, identity, marks, open, payload, script};
 use proptest::prelude::*;

@@ -1,4 +1,4 @@
-//! Damaged files (W2, W3, W4 and W7 in `docs/scenarios.md`).
+//! Damaged files (W2, W3, W4 and W7 in `crates/sim/SCENARIOS.md`).
 
 use crate::common::{SEGMENT, config, entry, identity, marks, open, payload};
 use quorate_core::{ClusterId, Incarnation, Mark, NodeId};

@@ -1,4 +1,4 @@
-//! Segments and snapshots that are written without the cache (W8 in `docs/scenarios.md`).
+//! Segments and snapshots that are written without the cache (W8 in `crates/sim/SCENARIOS.md`).
 
 use std::cell::Cell;
 use std::io::{self, IoSlice};

@@ -1,4 +1,4 @@
-//! Snapshots through crashes, failures and damage (C8 and D6 in `docs/scenarios.md`).
+//! Snapshots through crashes, failures and damage (C8 and D6 in `crates/sim/SCENARIOS.md`).
 
 use quorate_core::{ClusterId, Epoch, NodeId, Position, Rng, SnapshotMeta};
 use quorate_journal::{

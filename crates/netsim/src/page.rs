@@ -42,7 +42,7 @@ command needs Linux with `ip` and `tc`, and no root where users may create names
   a routing rule cuts links. Only `lost-messages` drops messages above TCP, with `QUORATE FAULT`.
 - Clients, warm-up, measurement and failure are as in the [model](#method). Each run starts a new
   cluster, and the policies take turns. Real figures are medians of three runs.
-- Primary-backup runs as a data set of a cluster that [manages itself](../shards.md), so that the
+- Primary-backup runs as a data set of a cluster that [manages itself](../server/shards.md), so that the
   cluster promotes a backup.
 - All servers and clients shared two cores of an Intel Xeon with other work, on Linux with BBR as
   TCP's congestion control. The journals were in memory (`--out` on a tmpfs), because the model
@@ -168,7 +168,7 @@ fn more_hosts(sizes: &[Size]) -> String {
 
 ![Writes a second and the largest share of the data, by the number of hosts](growth.svg)
 
-More hosts carry more writes if the data is divided into [shards](../shards.md). Here one data set
+More hosts carry more writes if the data is divided into [shards](../server/shards.md). Here one data set
 with `raft/push` begins as six shards on three hosts. Each step doubles the hosts and splits every
 shard. The three copies and the leader of each shard are spread evenly.
 

@@ -86,7 +86,7 @@
 //!
 //! Sources: Lamport, *The Part-Time Parliament* (1998) and *Paxos Made Simple* (2001); Chandra, Griesemer, Redstone, *Paxos
 //! Made Live* (2007); van Renesse, Altinbuken, *Paxos Made Moderately Complex* (2015); Howard, Malkhi, Spiegelman, *Flexible
-//! Paxos* (2016); Ng, Haridi, Carbone, *Omni-Paxos* (2023). `docs/paxos.md` describes the implementation and compares it
+//! Paxos* (2016); Ng, Haridi, Carbone, *Omni-Paxos* (2023). `docs/internals/paxos.md` describes the implementation and compares it
 //! with Raft.
 #![no_std]
 #![forbid(unsafe_code)]

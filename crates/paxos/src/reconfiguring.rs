@@ -7,7 +7,7 @@
 //! ```
 //!
 //! This is the special command in section 3 of *Paxos Made Simple*, with no other proposal in flight after it, as in
-//! *Stoppable Paxos* (Malkhi, Lamport, Zhou 2008). `docs/paxos.md` explains why there is no window of α slots.
+//! *Stoppable Paxos* (Malkhi, Lamport, Zhou 2008). `docs/internals/paxos.md` explains why there is no window of α slots.
 //!
 //! # Why this is safe
 //! A configuration comes into force at a member when the member delivers it. At that time the member has the chosen value of

@@ -6,7 +6,7 @@
 //!
 //! **There are no elections.** An operator appoints the primary. If the primary fails, there are no writes until the
 //! operator promotes a backup. The possible loss depends on the [`WriteAck`] level and on the chosen
-//! backup. [`PrimaryBackup::claim`] describes it in one sentence, and `docs/primary-backup.md` in detail.
+//! backup. [`PrimaryBackup::claim`] describes it in one sentence, and `docs/internals/primary-backup.md` in detail.
 //!
 //! # The protocol
 //!

@@ -5,7 +5,7 @@
 //! linearizable, and errors say if a command may have been applied.
 //!
 //! Write a [`TypedStateMachine`], and start a `Cluster` on each host. It founds, joins and repairs by
-//! itself, and places the copies of each log. `docs/tutorial.md` does that step by step.
+//! itself, and places the copies of each log. `docs/library/tutorial.md` does that step by step.
 //!
 //! | to | use |
 //! |---|---|

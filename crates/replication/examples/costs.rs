@@ -1,5 +1,5 @@
 //! Measures the cost of a commit in each replication mode: frames, bytes and round trips. It prints the table in
-//! `docs/replication.md`.
+//! `docs/internals/replication.md`.
 //!
 //! `cargo run -p quorate-replication --example costs`
 #![allow(unreachable_pub)] // Modules that the tests share.

@@ -65,7 +65,7 @@
 //! | `bottleneck.rs`, `relay.rs` | one copy of each body while the leader's link is full |
 //! | `feed.rs`, `learner/` | learners, and the members that feed them |
 //!
-//! `docs/replication.md` compares the cost of the modes.
+//! `docs/internals/replication.md` compares the cost of the modes.
 #![no_std]
 #![forbid(unsafe_code)]
 

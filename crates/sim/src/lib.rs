@@ -29,7 +29,7 @@
 //! Safety is checked after every event. After the last fault, a leader must be found without new requests. Then every healed
 //! member must serve writes and reads, all states must become equal, and the history must be linearizable.
 //!
-//! `docs/testing.md` lists what is covered.
+//! `docs/internals/testing.md` lists what is covered.
 #![forbid(unsafe_code)]
 
 mod agenda;

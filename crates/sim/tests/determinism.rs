@@ -36,7 +36,7 @@ macro_rules! determinism {
             use super::*;
 
             /// The committed hashes come from another process and another build. After intended changes of the log, the plans
-            /// or the simulator, renew them as `docs/contributing.md` says.
+            /// or the simulator, renew them as `docs/internals/contributing.md` says.
             #[test]
             #[ignore = "long: `cargo xtask ci` runs it optimised"]
             fn every_build_gives_the_hashes_that_are_committed() {

@@ -261,7 +261,7 @@ pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
 mod tests {
     use super::*;
 
-    /// The bytes described in `docs/transport.md`.
+    /// The bytes described in `crates/transport/FORMAT.md`.
     #[tokio::test]
     async fn the_format_is_the_documented_one_and_damage_is_refused() {
         let bytes = seal(b"hi");

@@ -152,7 +152,7 @@ mod tests {
         }
     }
 
-    /// The bytes described in `docs/transport.md`.
+    /// The bytes described in `crates/transport/FORMAT.md`.
     #[tokio::test]
     async fn the_format_is_the_documented_one() {
         let bytes = introduction().to_bytes();

@@ -58,7 +58,7 @@
 //! The transport does not resend. By default, it does not encrypt or authenticate either: anyone who can reach the port and
 //! knows the ids is accepted. With the feature `tls`, `Network::Tls` requires a certificate on both sides.
 //!
-//! `docs/transport.md` describes the handshake and the frames byte by byte.
+//! `crates/transport/FORMAT.md` describes the handshake and the frames byte by byte.
 #![forbid(unsafe_code)]
 // `clippy.toml` lists the ways around the seams of the simulation.
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]

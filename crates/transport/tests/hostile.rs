@@ -1,6 +1,6 @@
 //! Faulty and hostile peers. Each loses its own connection and does not affect others.
 //!
-//! The hellos and frames are written by hand, as described in `docs/transport.md`.
+//! The hellos and frames are written by hand, as described in `crates/transport/FORMAT.md`.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-/// Hello as described in `docs/transport.md`.
+/// Hello as described in `crates/transport/FORMAT.md`.
 struct RawHello {
     versions: [u8; 2],
     lane: u8,

@@ -1,3 +1,3 @@
-//! The program in `docs/tutorial.md`, which `build.rs` takes from there.
+//! The program in `docs/library/tutorial.md`, which `build.rs` takes from there.
 
 include!(concat!(env!("OUT_DIR"), "/main.rs"));

@@ -1,4 +1,4 @@
-//! Follows `docs/tutorial.md` step by step, with a process for each host.
+//! Follows `docs/library/tutorial.md` step by step, with a process for each host.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 #[path = "../../quorate/examples/heal/ports.rs"]
 mod ports;
 
-const PAGE: &str = include_str!("../../../docs/tutorial.md");
+const PAGE: &str = include_str!("../../../docs/library/tutorial.md");
 
 /// Terminal in which a host runs. Dropping it kills the process.
 struct Terminal {

@@ -1,4 +1,4 @@
-//! Front of each record in a shared journal. `docs/journal.md` has its bytes.
+//! Front of each record in a shared journal. `crates/journal/FORMAT.md` has its bytes.
 
 use bytes::Bytes;
 use quorate_core::Mark;

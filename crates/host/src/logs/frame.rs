@@ -1,4 +1,4 @@
-//! Frames on a connection that logs share. `docs/transport.md` has their bytes.
+//! Frames on a connection that logs share. `crates/transport/FORMAT.md` has their bytes.
 
 use bytes::Bytes;
 use quorate_core::Life;

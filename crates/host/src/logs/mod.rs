@@ -1,4 +1,4 @@
-//! Many logs on one host. `docs/hosts.md` describes them.
+//! Many logs on one host. `docs/library/hosts.md` describes them.
 //!
 //! Each log is a member like any other: it has a disk id, a history, snapshots and an
 //! [`Admission`](crate::Admission) of its own. So the rules for who may vote are the same. What it

@@ -4,7 +4,7 @@
 //! no sockets, files, threads or clocks: it gets them through [`Logs`], so the server and the simulator run the same code.
 //!
 //! Beside its keeper, a host runs [`pursue`], and [`lead`] for each open log. All of it may be cancelled at any moment.
-//! `docs/shards.md` says why it is safe.
+//! `docs/server/shards.md` says why it is safe.
 #![doc(hidden)]
 
 mod copy;

@@ -1,6 +1,6 @@
 //! Backup files.
 //!
-//! A backup is a snapshot file, as `docs/journal.md` describes it. Instead of the number of its cluster, it holds that
+//! A backup is a snapshot file, as `crates/journal/FORMAT.md` describes it. Instead of the number of its cluster, it holds that
 //! of the cluster that it will found. This number is random, so no member of the old cluster accepts a restored one.
 //! Instead of an epoch, it names the protocol of the old cluster and its data set.
 

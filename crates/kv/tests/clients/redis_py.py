@@ -149,7 +149,7 @@ def test_lock(ports):
 
 def test_lock_recipe(ports):
     """The recipe in the documentation, as it is written there: each owner has a higher number than the one before."""
-    page = Path(__file__).parents[4].joinpath("docs/redis.md").read_text()
+    page = Path(__file__).parents[4].joinpath("docs/server/redis.md").read_text()
     recipe = page.split("```python\n")[1].split("```")[0]
     fences = []
     for port in ports * 2:

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::sync::lock;
 
-/// Length of the start of a hello that ends with the id of its sender (`docs/transport.md`).
+/// Length of the start of a hello that ends with the id of its sender (`crates/transport/FORMAT.md`).
 const HELLO_TO_SENDER: usize = 28;
 /// Largest piece that a connection puts into a queue at once. It takes 6 ms at 20 Mbit/s.
 const PIECE: usize = 16 * 1024;

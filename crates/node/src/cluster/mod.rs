@@ -61,7 +61,7 @@ type Pending<'a, T> = BoxFuture<'a, Result<T, ClusterError>>;
 /// Every host starts with the same call. The cluster admits new hosts, spreads the copies of each
 /// log over hosts and zones, and replaces those of dead hosts. Any host takes any order, and
 /// reaches any log. Calls wait for elections and moves, up to their
-/// [deadline](ClusterConfig::timeouts). `docs/cluster.md` has the rules and the limits.
+/// [deadline](ClusterConfig::timeouts). `docs/library/cluster.md` has the rules and the limits.
 ///
 /// Clones are cheap. Dropping the last one stops the host, as [`Cluster::shutdown`] does.
 ///

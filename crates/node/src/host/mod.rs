@@ -47,7 +47,7 @@ pub(crate) const LOGS: &str = "logs";
 /// Process with many replicated logs, which share one directory and one port for other hosts.
 ///
 /// Each log is a [`Node`] with its own state machine, members and protocol. The id of the host is its id in each
-/// log. `docs/hosts.md` describes what is shared, and the limits. A first log has a journal and a
+/// log. `docs/library/hosts.md` describes what is shared, and the limits. A first log has a journal and a
 /// budget of its own.
 ///
 /// Clones are cheap. A log runs until it is stopped, or until the host and all its own handles are dropped.

@@ -1,4 +1,4 @@
-//! Messages between a client and a member. `docs/transport.md` describes their bytes.
+//! Messages between a client and a member. `crates/transport/FORMAT.md` describes their bytes.
 
 use std::time::Duration;
 

@@ -76,11 +76,11 @@ scripts! {
     what_is_proposed_in_quick_succession_leaves_together
 }
 
-/// Checks that the trace in docs/paxos.md consists of lines of a recorded one, in the same order.
+/// Checks that the trace in docs/internals/paxos.md consists of lines of a recorded one, in the same order.
 #[test]
 fn the_trace_in_the_documentation_is_a_real_one() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let page = std::fs::read_to_string(root.join("../../docs/paxos.md")).unwrap();
+    let page = std::fs::read_to_string(root.join("../../docs/internals/paxos.md")).unwrap();
     let name = "later_slots_are_chosen_while_an_earlier_one_is_delayed.trace";
     let (_, after) = page.split_once(name).expect("the page names the trace");
     let block = after.split("```").nth(1).expect("and shows parts of it");

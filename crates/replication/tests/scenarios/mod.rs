@@ -1,4 +1,4 @@
-//! Scenarios X3 to X14 of `docs/scenarios.md`, for each log, and the costs of the three modes.
+//! Scenarios X3 to X14 of `crates/sim/SCENARIOS.md`, for each log, and the costs of the three modes.
 
 mod costs;
 mod faults;

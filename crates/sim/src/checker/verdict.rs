@@ -5,7 +5,7 @@ use std::fmt;
 /// Violation of an invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Its name, with the letter of `docs/scenarios.md` where there is one.
+    /// Its name, with the letter of `crates/sim/SCENARIOS.md` where there is one.
     pub invariant: &'static str,
     /// Description of the violation.
     pub what: String,

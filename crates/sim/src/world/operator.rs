@@ -229,7 +229,7 @@ impl World<'_> {
         } else {
             operator.decide(self.now, in_need, (&voting, &sight))
         };
-        // The change that made them voters has reached none of them (docs/primary-backup.md).
+        // The change that made them voters has reached none of them (docs/internals/primary-backup.md).
         let needs_force = in_need && voters & !operator.unaware == 0;
         // Of two processes with one id, it asks the newer one.
         let place = |member| {
@@ -241,7 +241,7 @@ impl World<'_> {
         if dead_end {
             // All voters restart, so that the diverged ones go back to snapshots from before the
             // loss. If the snapshots contain lost entries, too, only a new cluster helps
-            // (docs/primary-backup.md).
+            // (docs/internals/primary-backup.md).
             let was_restarted = operator.restarted.replace(self.now).is_some();
             self.is_stranded |= was_restarted;
             for at in voting.iter().copied().map(place).filter(|_| !was_restarted) {
@@ -258,7 +258,7 @@ impl World<'_> {
     }
 
     /// Restarts all members at a lower level if too few of them may be able to acknowledge
-    /// (docs/primary-backup.md). The caller starts them again.
+    /// (docs/internals/primary-backup.md). The caller starts them again.
     pub(super) fn weaken_if_needed(&mut self) {
         let is_whole = (0..self.hosts.len()).all(|host| self.is_core(host));
         let Some(operator) = &mut self.histories[0].operator else {

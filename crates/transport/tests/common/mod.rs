@@ -108,7 +108,7 @@ pub(crate) fn number(received: &Received) -> u64 {
     u64::from_le_bytes(received.payload[..8].try_into().unwrap())
 }
 
-/// Encodes a control frame by hand, as described in `docs/transport.md`.
+/// Encodes a control frame by hand, as described in `crates/transport/FORMAT.md`.
 pub(crate) fn raw_frame(payload: &[u8]) -> Vec<u8> {
     let mut bytes = (payload.len() as u32).to_le_bytes().to_vec();
     bytes.extend([1, 0, 0, 0]);

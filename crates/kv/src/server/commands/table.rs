@@ -318,7 +318,7 @@ mod tests {
 
     #[test]
     fn the_documentation_lists_these_commands_and_no_others() {
-        let page = include_str!("../../../../../docs/redis.md");
+        let page = include_str!("../../../../../docs/server/redis.md");
         let section = page.split("## ").nth(1).expect("the commands come first");
         let quoted = section.split('`').skip(1).step_by(2);
         let listed: Vec<_> = quoted

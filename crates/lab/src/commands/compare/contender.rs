@@ -83,7 +83,7 @@ impl Contender {
         }
     }
 
-    /// Returns its relation to the simulator. `docs/testing.md` lists what that runs.
+    /// Returns its relation to the simulator. `docs/internals/testing.md` lists what that runs.
     pub(crate) fn standing(&self) -> Standing {
         let Self::Quorate(policy) = self else {
             return Standing::Foreign;

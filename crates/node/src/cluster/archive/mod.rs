@@ -1,5 +1,5 @@
 //! All logs of a [`Cluster`](crate::Cluster) in a directory or an object store, from which any
-//! moment can be restored. `docs/archive.md` has the steps for each emergency.
+//! moment can be restored. `docs/library/archive.md` has the steps for each emergency.
 //!
 //! ```no_run
 //! # use quorate_node::archive::{Archive, Moment, Restore};
