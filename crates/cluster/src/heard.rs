@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::parts::CollectTree;
 use quorate_core::{Instant, NodeId};
 
 use crate::catalog::CopyId;
@@ -267,7 +266,7 @@ impl Heard {
         let is_recent = |at| self.now.since(at) < LINK_CUT;
         let hosts = self.hosts.iter();
         let hosts = hosts.filter(|(_, entry)| entry.direct_at.is_some_and(is_recent));
-        hosts.map(|(id, _)| *id).collect_tree()
+        hosts.map(|(id, _)| *id).collect()
     }
 
     /// Returns `true` if a host runs, but the entries of the catalog do not reach it.

@@ -6,7 +6,6 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::parts::SharedSort;
 use crate::{NodeId, Quorum, QuorumError};
 
 /// Members of a cluster, with their votes and addresses.
@@ -196,7 +195,7 @@ impl Configuration {
     }
 
     fn of(mut members: Vec<Member>) -> Self {
-        members.order_by_key(|member| member.id);
+        members.sort_by_key(|member| member.id);
         members.dedup_by_key(|member| member.id);
         Self {
             members,

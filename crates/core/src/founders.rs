@@ -5,7 +5,6 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::parts::SharedSort;
 use crate::{Configuration, NodeId};
 
 /// The members with which a log begins, until the log itself names others.
@@ -26,7 +25,7 @@ impl Founders {
     pub fn new(voters: &[NodeId], learners: &[NodeId]) -> Self {
         let sorted = |ids: &[NodeId]| {
             let mut ids = ids.to_vec();
-            ids.order();
+            ids.sort_unstable();
             ids.dedup();
             ids
         };

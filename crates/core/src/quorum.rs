@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use crate::NodeId;
-use crate::parts::SharedSort;
 
 /// The sets of members that can decide.
 ///
@@ -141,7 +140,7 @@ impl Quorum {
             .flat_map(|(members, _)| members)
             .copied()
             .collect();
-        all.order();
+        all.sort_unstable();
         all.dedup();
         all
     }
@@ -160,7 +159,7 @@ impl Quorum {
 
 fn distinct(members: &[NodeId]) -> Result<Vec<NodeId>, QuorumError> {
     let mut sorted = members.to_vec();
-    sorted.order();
+    sorted.sort_unstable();
     if let Some(pair) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
         return Err(QuorumError::Repeated(pair[0]));
     }

@@ -7,7 +7,6 @@
 use std::io::{self, ErrorKind, IoSlice};
 
 use quorate_core::Mark;
-use quorate_core::parts::SharedSort;
 
 use crate::error::{At, is_exhausted};
 use crate::format::{
@@ -42,7 +41,7 @@ impl NeededRecords {
     /// Takes the sequence number and the payload bytes of each needed record up to `upto`, in any order. All later
     /// records are needed, too.
     pub fn new(mut records: Vec<(Mark, u64)>, upto: Mark) -> Self {
-        records.order();
+        records.sort_unstable();
         Self { records, upto }
     }
 

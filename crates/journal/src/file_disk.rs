@@ -5,8 +5,6 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_core::parts::SharedSort;
-
 use crate::error::{At, JournalError};
 use crate::{Disk, DiskFile, system};
 
@@ -139,7 +137,7 @@ impl Disk for FileDisk {
                 names.push(name);
             }
         }
-        names.order();
+        names.sort_unstable();
         Ok(names)
     }
 

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::parts::CollectTree;
 use quorate_core::{ClusterId, Incarnation, NodeId};
 
 use crate::checksummed_file::{ChecksummedFile, Format};
@@ -145,7 +144,7 @@ fn decode(fields: &[u8]) -> Result<BTreeMap<NodeId, Incarnation>, JournalError> 
         return Err(PEERS.corrupt("the length does not match the number of entries"));
     }
     let entries = (0..count).map(|_| (NodeId(reader.u64()), Incarnation(reader.u64())));
-    Ok(entries.collect_tree())
+    Ok(entries.collect())
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@
 //! in decisions until it has them again, or the others have readmitted it (`quorate_core::Retention::Repaired`). A repair that is
 //! interrupted at any point can be repeated.
 
-use quorate_core::parts::SharedSort;
 use quorate_core::{ClusterId, Incarnation, Life};
 
 use crate::checksummed_file::{ChecksummedFile, Format};
@@ -231,7 +230,7 @@ fn set_aside<D: Disk>(disk: &D, kept: &[String]) -> Result<usize, JournalError> 
     let mut names = disk.list().at("list", "the directory")?;
     // Others may keep files here, too. The record of the last run is replaced, not set aside, so that an interrupted repair is known.
     names.retain(|name| is_own(name.strip_suffix(ASIDE).unwrap_or(name)) && name != RUN.name);
-    names.order_by_key(|name| name == HEAD);
+    names.sort_by_key(|name| name == HEAD);
     let (aside, present): (Vec<_>, Vec<_>) =
         names.into_iter().partition(|name| name.ends_with(ASIDE));
     let mut moved = 0;

@@ -2,8 +2,6 @@
 
 use std::io;
 
-use quorate_core::parts::SharedSort;
-
 use crate::Disk;
 use crate::head::HEAD;
 use crate::history_file::HISTORY;
@@ -30,7 +28,7 @@ impl<D: Disk> SetAside<D> {
             Some((former.to_owned(), name.clone()))
         };
         let mut names: Vec<_> = all.iter().filter_map(former).collect();
-        names.order();
+        names.sort_unstable();
         let has_journal = names.iter().any(|(former, _)| former == HEAD);
         Ok(has_journal.then_some(Self { disk, names }))
     }

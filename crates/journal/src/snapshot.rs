@@ -21,7 +21,6 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::parts::{CollectTree, SharedSort};
 use quorate_core::{ClusterId, Epoch, Position, SnapshotMeta, joined_head};
 
 use crate::Disk;
@@ -181,7 +180,7 @@ impl<D: Disk> SnapshotStore<D> {
         }
         // A complete snapshot loads faster than the entries that it has replaced.
         let order = |kept: &Kept| (Reverse(kept.file.position), kept.after.is_some());
-        index.kept.order_by_key(order);
+        index.kept.sort_by_key(order);
         while let Some(newest) = index.kept.first() {
             let loaded = if index.is_whole(newest) {
                 let meta = index.whole(newest);
@@ -407,7 +406,7 @@ impl<D: Disk> SnapshotStore<D> {
         new.meta = index.whole(&new);
         let meta = new.meta;
         index.kept.insert(0, new);
-        index.kept.order_by_key(|kept| Reverse(kept.meta.position));
+        index.kept.sort_by_key(|kept| Reverse(kept.meta.position));
         index.choose_entries();
         let Index {
             kept,
@@ -433,7 +432,7 @@ impl<D: Disk> SnapshotStore<D> {
     /// Removes the files of all snapshots that are not in the index.
     fn remove_unused(&self, index: &Index) {
         let used = index.kept.iter().chain(&index.entries);
-        let used: BTreeSet<_> = used.map(|kept| &kept.name).collect_tree();
+        let used: BTreeSet<_> = used.map(|kept| &kept.name).collect();
         let names = self.disk.list().unwrap_or_default();
         for name in names.iter().filter(|name| is_snapshot(name)) {
             if used.contains(name) {

@@ -8,7 +8,6 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 use bytes::Bytes;
-use quorate_core::parts::SharedSort;
 use quorate_core::{
     Batch, ByteBudget, ClusterId, Committed, Configuration, Encoded, Epoch, Founders, Generation,
     Incarnation, Instant, Mark, NodeId, PersistedState, Position, ReplicatedLog, Restored,
@@ -449,7 +448,7 @@ fn create(
 /// Moves the finished files into the directory. The head goes last: without it, a start refuses the others.
 fn move_up(target: &AnyDisk, dir: &Path) -> std::io::Result<()> {
     let mut names = files::read_directory(&dir.join(UNFINISHED)).list()?;
-    names.order_by_key(|name| name == "head");
+    names.sort_by_key(|name| name == "head");
     for name in names {
         target.sync_dir()?;
         target.rename(&format!("{UNFINISHED}/{name}"), &name)?;

@@ -3,7 +3,6 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use quorate_core::parts::SharedSort;
 use quorate_core::{ByteBudget, Founders, Limit, NodeId, Quorum, QuorumError};
 
 /// Config of a member. Voters, learners, quorums, timeouts and limits should be equal on all members.
@@ -172,7 +171,7 @@ impl PaxosConfig {
 
     fn members_fault(&self) -> Option<&'static str> {
         let mut all: Vec<_> = self.members().collect();
-        all.order();
+        all.sort_unstable();
         if all.first() == Some(&NodeId::ZERO) {
             return Some("zero is no member's id");
         }

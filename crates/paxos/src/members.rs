@@ -3,7 +3,7 @@
 use alloc::vec;
 use alloc::vec::Vec;
 
-use quorate_core::parts::{SendCredit, SharedSort};
+use quorate_core::parts::SendCredit;
 use quorate_core::{Configuration, NodeId, Position, Quorum, VotingRole};
 
 use crate::{ConfigError, PaxosConfig, Quorums};
@@ -138,7 +138,7 @@ impl Members {
         let voters = voters.filter(|member| member.standing == VotingRole::Voter);
         let mut higher: Vec<u8> = voters.map(|member| member.priority).collect();
         higher.retain(|priority| *priority > own.priority);
-        higher.order();
+        higher.sort_unstable();
         higher.dedup();
         (higher.len() as u32).min(HANDICAP_MAX)
     }

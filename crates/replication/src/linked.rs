@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use quorate_core::parts::{Earliest, SharedSort};
+use quorate_core::parts::Earliest;
 use quorate_core::{
     ByteBudget, Configuration, Epoch, Founders, Input, Instant, Life, LinkStatus, Mark, NodeId,
     Outbox, PersistedState, Position, ReplicatedLog, ReplicationMode, RestoreError, RoleKind,
@@ -296,7 +296,7 @@ impl<L: ReplicatedLog> ReplicatedLog for Linked<L> {
         let (durable, newest) = (memory.durable, memory.snapshot);
         let mut others = config.members.clone();
         others.retain(|id| *id != config.id);
-        others.order();
+        others.sort_unstable();
         others.dedup();
         let peers = others.into_iter().map(|id| {
             let direction = config.direction_to(id);

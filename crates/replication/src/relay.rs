@@ -6,7 +6,6 @@
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
-use quorate_core::parts::SharedSort;
 use quorate_core::{
     ActiveMode, Instant, LinkReason, NodeId, Output, Position, ReplicatedLog, Status,
 };
@@ -147,7 +146,7 @@ impl<L: ReplicatedLog> Linked<L> {
         let voters = self.peers.iter().filter(|peer| members.votes(peer.id));
         let trip = |peer: &Peer<_>| measured(&peer.round_trip);
         let mut trips: SmallVec<[Duration; 8]> = voters.filter_map(trip).collect();
-        trips.order();
+        trips.sort_unstable();
         let quorum = trips.iter().take(self.name.needed).next_back();
         quorum.copied().unwrap_or_default()
     }

@@ -6,8 +6,6 @@ use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use quorate_core::parts::SharedSort;
-
 use crate::rare::HISTORIES;
 pub use crate::rare::{
     ACCEPTED_AGAIN, ACCEPTED_BEHIND_A_HOLE, CHANGES, CHOSEN_BEHIND_A_HOLE, HANDOVERS, JOINT,
@@ -73,7 +71,7 @@ impl Summary {
         }
         if report.violation.is_some() {
             self.failures.push(report);
-            self.failures.order_by_key(|failure| failure.seed);
+            self.failures.sort_by_key(|failure| failure.seed);
         }
     }
 }

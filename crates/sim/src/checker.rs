@@ -20,7 +20,6 @@ mod verdict;
 
 use std::collections::BTreeSet;
 
-use quorate_core::parts::CollectTree;
 use quorate_core::{Committed, Configuration, Epoch, Mark, NodeId, Position, RoleKind, Status};
 
 use crate::{Claim, Guarantee, Remembered, Rules};
@@ -465,7 +464,7 @@ impl Checkers {
             let disks = view.disks.iter().flat_map(|disk| &disk.marks);
             disks.chain(&view.choices.marks).chain(&view.members.marks)
         });
-        all.copied().collect_tree()
+        all.copied().collect()
     }
 }
 

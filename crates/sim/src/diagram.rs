@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use quorate_core::parts::CollectTree;
-
 use crate::Line;
 
 const LANE: f64 = 220.0;
@@ -15,7 +13,7 @@ const ROW: f64 = 14.0;
 /// them get a lane.
 pub fn space_time(lines: &[Line]) -> String {
     let named = |line: &Line| [line.host, line.from.map(|(from, _)| from)];
-    let members: BTreeSet<usize> = lines.iter().flat_map(named).flatten().collect_tree();
+    let members: BTreeSet<usize> = lines.iter().flat_map(named).flatten().collect();
     let width = MARGIN + LANE * members.len() as f64;
     let height = ROW * (lines.len() as f64 + 4.0);
     let lane = |host: usize| MARGIN + LANE * members.range(..host).count() as f64;

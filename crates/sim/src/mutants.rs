@@ -12,8 +12,6 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use quorate_core::parts::SharedSort;
-
 pub use scoreboard::{renewed, renewed_with_ci};
 pub use workshop::{Fate, Workshop};
 
@@ -44,7 +42,7 @@ impl Mutant {
                 all.push(Self::read(patch)?);
             }
         }
-        all.order_by(|one, other| one.name.cmp(&other.name));
+        all.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(all)
     }
 

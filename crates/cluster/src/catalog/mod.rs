@@ -18,7 +18,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use quorate_core::parts::SharedSort;
 use quorate_core::{
     ApplyContext, Durability, EncodingError, Epoch, Generation, MalformedSnapshot, NodeId, Policy,
     Position, Timestamp, TypedStateMachine, encode_command,
@@ -497,7 +496,7 @@ impl TypedStateMachine for Catalog {
 
 pub(crate) fn sorted(hosts: impl IntoIterator<Item = NodeId>) -> Vec<NodeId> {
     let mut hosts: Vec<_> = hosts.into_iter().collect();
-    hosts.order();
+    hosts.sort_unstable();
     hosts.dedup();
     hosts
 }

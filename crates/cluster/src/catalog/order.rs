@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use quorate_core::parts::{SharedSort, list_limit};
+use quorate_core::parts::list_limit;
 use quorate_core::{Configuration, Durability, Epoch, NodeId, Policy, Position, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -610,7 +610,7 @@ impl Catalog {
         (log.change, log.evened_at) = (Some(number), evens_at.or(log.evened_at));
         // A read copy that is to get a vote keeps its data, and is a new host like any other.
         log.readers.retain(|host| !change.hosts.contains(host));
-        change.hosts.order();
+        change.hosts.sort_unstable();
         Ok(self.add_change(change))
     }
 

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use quorate_core::parts::SharedSort;
 use quorate_core::{Instant, NodeId, WriteAck};
 
 use super::Keeper;
@@ -61,7 +60,7 @@ impl Keeper {
         let outgoing = Some(self.id()).filter(|it| !state.configuration.votes(*it));
         let last = |host| Some((Reverse(self.heard.copy(host, id)?.orphan?), host));
         let mut orphans: Vec<_> = voters.chain(outgoing).filter_map(last).collect();
-        orphans.order();
+        orphans.sort_unstable();
         let is_orphan = |host| orphans.iter().any(|(_, orphan)| *orphan == host);
         let has_quorum = state
             .configuration

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::parts::CollectTree;
 use quorate_core::{Instant, NodeId, Policy};
 
 use super::{Keeper, LISTENING};
@@ -256,7 +255,7 @@ impl Keeper {
                 }
                 None => {
                     let voters = self.configuration.voters().into_iter();
-                    Verdict::Member(voters.filter_map(address).collect_tree())
+                    Verdict::Member(voters.filter_map(address).collect())
                 }
             },
         };

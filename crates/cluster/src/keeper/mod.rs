@@ -31,7 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use quorate_core::parts::{CollectTree, list_limit};
+use quorate_core::parts::list_limit;
 use quorate_core::{Clock, Configuration, Instant, NodeId, Position, Timestamp};
 
 use self::copies::Kept;
@@ -185,7 +185,7 @@ impl Keeper {
         self.join(local);
         let latest = self.heard.latest().map_or(0, |it| it.0);
         self.is_informed |= self.is_confirmed() || (self.has_listened() && self.obeys() >= latest);
-        self.due = self.catalog.due().map(|it| it.0).collect_tree();
+        self.due = self.catalog.due().map(|it| it.0).collect();
         self.pass_leads(local);
         self.keep_copies(local);
         self.copy_count = self.copies.len();

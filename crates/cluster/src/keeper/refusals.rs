@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::parts::CollectTree;
 use quorate_core::{Instant, NodeId};
 
 use super::Keeper;
@@ -112,7 +111,7 @@ impl Keeper {
         let all = superseded
             .into_iter()
             .chain(hosts.chain(&local.refusals).cloned());
-        all.take(REPORTED_MAX).collect_tree()
+        all.take(REPORTED_MAX).collect()
     }
 }
 

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::parts::CollectTree;
 use quorate_core::{Instant, NodeId, Position, Protocol, TypedStateMachine};
 
 use super::Keeper;
@@ -159,9 +158,7 @@ impl Keeper {
             let logs = catalog
                 .all_logs()
                 .filter(|(_, log)| catalog.is_on(log, theirs.id));
-            let copies = logs
-                .map(|(id, log)| CopyId::new(id, log.birth))
-                .collect_tree();
+            let copies = logs.map(|(id, log)| CopyId::new(id, log.birth)).collect();
             let message = Message::Later(catalog.serial, copies).encode();
             self.actions.push(Action::Send(theirs.id, message));
         }
@@ -178,12 +175,12 @@ impl Keeper {
         let heard = self.heard.reports().map(|it| it.id);
         let heard = heard.filter(|id| !self.catalog.hosts.contains_key(id));
         let known = self.catalog.members().map(|it| it.0);
-        let mut members: BTreeSet<_> = known.chain(logged).chain(heard).collect_tree();
+        let mut members: BTreeSet<_> = known.chain(logged).chain(heard).collect();
         let called = seeds.clone().filter(|id| !members.contains(id));
         let called = called.filter(|_| self.catalog.is_managed);
         let mut others: BTreeSet<_> = called
             .chain(self.joining.outsiders.keys().copied())
-            .collect_tree();
+            .collect();
         if !self.is_confirmed() {
             // All hosts that it knows may have been replaced since it has last run.
             let voters = self.joining.invitation.iter().flat_map(BTreeMap::keys);
@@ -210,7 +207,7 @@ impl Keeper {
             let address = address.or(self.settings.seeds.get(&id));
             (id, address.cloned().unwrap_or_default())
         };
-        let addresses: BTreeMap<_, _> = hosts.map(address).collect_tree();
+        let addresses: BTreeMap<_, _> = hosts.map(address).collect();
         if addresses != self.sent.addresses {
             self.sent.addresses.clone_from(&addresses);
             self.actions.push(Action::Connect(addresses));
@@ -242,15 +239,15 @@ impl Keeper {
             obeys: self.obeys(),
             is_confirmed: self.is_confirmed(),
             hears: self.heard.direct(),
-            waiting: waiting.collect_tree(),
+            waiting: waiting.collect(),
             is_full: open
                 .filter_map(|it| it.log.as_ref())
                 .any(|it| it.is_full || it.is_exhausted),
             kinds: self.settings.kinds.clone(),
-            copies: copies.collect_tree(),
+            copies: copies.collect(),
             details: Some(Details {
                 phase: self.phase,
-                hints: hints.collect_tree(),
+                hints: hints.collect(),
                 noted_stops: self.noted_stops(),
                 reuses_id: self.reuses_id(),
                 refusals: self.reported_refusals(local),

@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::parts::CollectTree;
 use quorate_core::{Instant, NodeId};
 
 use super::Keeper;
@@ -107,7 +106,7 @@ impl Keeper {
         let stopping = stopping.map(|report| report.id);
         stopping
             .filter(|host| self.transfer_targets().all(|target| target != *host))
-            .collect_tree()
+            .collect()
     }
 
     fn has_noted_stop(&self, report: &Report) -> bool {

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use quorate_core::parts::SharedSort;
 use quorate_core::{NodeId, Timestamp};
 
 use crate::catalog::{CopyId, HostState, Log, LogId, sorted};
@@ -88,7 +87,7 @@ fn movable<'a>(
         .filter(is_movable)
         .map(movable)
         .collect();
-    logs.order_by_key(|it| Reverse(it.size));
+    logs.sort_by_key(|it| Reverse(it.size));
     logs
 }
 
@@ -100,7 +99,7 @@ fn next_move(
     held: &BTreeMap<NodeId, Vec<usize>>,
 ) -> Option<(NodeId, usize, NodeId)> {
     let mut hosts: Vec<_> = loads.iter().map(|(host, load)| (*load, *host)).collect();
-    hosts.order();
+    hosts.sort_unstable();
     for &(full, from) in hosts.iter().rev() {
         // Small gaps stay, so that logs do not go back and forth as their sizes vary.
         for &(empty, to) in hosts

@@ -1,7 +1,6 @@
 //! Choice of the hosts for a new copy, for a new log, and for a lead.
 
 use quorate_core::NodeId;
-use quorate_core::parts::SharedSort;
 
 use super::Plan;
 use crate::catalog::{HostState, Log};
@@ -108,7 +107,7 @@ impl View<'_> {
             }
         }
         let leader = self.choose_leader(log, founders.iter().copied(), &plan.leads);
-        founders.order_by_key(|it| Some(*it) != leader);
+        founders.sort_by_key(|it| Some(*it) != leader);
         founders
     }
 

@@ -1,7 +1,6 @@
 //! The hosts of a log's read copies. A working copy goes only once its successor is live.
 
 use quorate_core::NodeId;
-use quorate_core::parts::SharedSort;
 
 use super::needs::Case;
 use super::{Goal, Need, Plan};
@@ -62,7 +61,7 @@ impl View<'_> {
         }
         let mut fit = log.readers.clone();
         fit.retain(|host| case.must_leave(*host).is_none());
-        fit.order_by_key(|host| case.standing(*host));
+        fit.sort_by_key(|host| case.standing(*host));
         let mut kept = Vec::new();
         let mut missing = Vec::new();
         for zone in wanted.zones() {

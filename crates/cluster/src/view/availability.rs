@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::parts::CollectTree;
 use quorate_core::{Instant, NodeId};
 
 use super::thresholds::ELECTION;
@@ -82,7 +81,7 @@ impl ServiceTracker {
         let former = std::mem::take(&mut self.since);
         let heard = health.hosts.iter().filter(|host| host.is_heard);
         let mut service = Service {
-            heard: heard.map(|host| host.id).chain([own]).collect_tree(),
+            heard: heard.map(|host| host.id).chain([own]).collect(),
             ..Service::default()
         };
         let unknown = LogHealth::default();

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::parts::{CollectTree, SharedSort};
 use quorate_core::{Configuration, Instant, NodeId, Policy, Position};
 use serde::{Deserialize, Serialize};
 
@@ -177,7 +176,7 @@ impl FirstLogTracker {
         };
         // Voters come first, because a list may be cut short.
         let mut others: Vec<_> = first.members().filter(|id| *id != first.own).collect();
-        others.order_by_key(|id| !state.configuration.votes(*id));
+        others.sort_by_key(|id| !state.configuration.votes(*id));
         let misses = others.iter().copied().filter(|id| {
             !first.linked.contains_key(id)
                 || peer(*id).is_some_and(|peer| peer.silent_for >= SILENCE)
@@ -221,10 +220,7 @@ impl FirstLog {
             state: HostState::Active,
         });
         Catalog {
-            hosts: self
-                .members()
-                .map(|id| (id, Arc::clone(&host)))
-                .collect_tree(),
+            hosts: self.members().map(|id| (id, Arc::clone(&host))).collect(),
             is_managed: false,
             ..inherited.cloned().unwrap_or_default()
         }
@@ -249,9 +245,9 @@ impl FirstLog {
             hears: self
                 .members()
                 .filter(|other| self.hears(host, *other))
-                .collect_tree(),
+                .collect(),
             is_full: first.notes.troubles.0.iter().any(Trouble::lacks_room),
-            copies: others.chain([(CopyId::CATALOG, first)]).collect_tree(),
+            copies: others.chain([(CopyId::CATALOG, first)]).collect(),
             details: Some(Details {
                 phase: if is_stopping {
                     Phase::Stopping
@@ -263,7 +259,7 @@ impl FirstLog {
                     .iter()
                     .filter(|_| host == self.own)
                     .cloned()
-                    .collect_tree(),
+                    .collect(),
                 ..Details::default()
             }),
             ..Report::default()

@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::collections::hash_map::{Entry, HashMap};
 
-use quorate_core::parts::SharedSort;
 use quorate_core::{NodeId, Policy, RoleKind, TypedStateMachine};
 
 use super::{Cause, Finding, Health, HostHealth, Hosts, Level, LogHealth, Subject, Trouble, View};
@@ -60,7 +59,7 @@ impl Health {
                 }
             }
         }
-        self.findings.order_by_key(|finding| Reverse(finding.level));
+        self.findings.sort_by_key(|finding| Reverse(finding.level));
         self.fill_sentences();
     }
 

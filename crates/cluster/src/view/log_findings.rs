@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use quorate_core::NodeId;
-use quorate_core::parts::CollectTree;
 
 use super::{Cause, Finding, Hosts, Level, LogHealth, Remedy, Standing, Trouble, Unmet, View};
 use crate::catalog::{ChangeState, CopyId, HostState, Log, sorted};
@@ -16,7 +15,7 @@ impl LogHealth {
             .hosts
             .iter()
             .filter(|host| view.heard.is_live(**host, copy));
-        let zones: BTreeSet<_> = live.map(|host| view.catalog.zone_of(*host)).collect_tree();
+        let zones: BTreeSet<_> = live.map(|host| view.catalog.zone_of(*host)).collect();
         let voters = view.voters(copy, log);
         let others = voters.iter().flatten().chain(&log.readers);
         let hosts = sorted(view.hosts_of(log).chain(others.copied()));

@@ -39,7 +39,6 @@ mod words;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_core::parts::CollectTree;
 use quorate_core::{Instant, NodeId};
 
 pub use self::availability::{Availability, LocalLog, Service, ServiceTracker};
@@ -94,7 +93,7 @@ impl<'a> View<'a> {
         settings: &'a Settings,
         since: Instant,
     ) -> Self {
-        let mut holders: BTreeSet<_> = voters.iter().copied().collect_tree();
+        let mut holders: BTreeSet<_> = voters.iter().copied().collect();
         for (_, log) in catalog.all_logs() {
             holders.extend(
                 log.hosts
@@ -255,7 +254,7 @@ impl<'a> View<'a> {
 
     /// Returns the size of the copies on each host once the open changes are done, in MiB.
     pub(crate) fn loads(&self) -> Loads {
-        let mut loads: Loads = self.catalog.members().map(|(id, _)| (id, 0)).collect_tree();
+        let mut loads: Loads = self.catalog.members().map(|(id, _)| (id, 0)).collect();
         for (id, log) in self.catalog.all_logs() {
             let size = self.size(CopyId::new(id, log.birth), log);
             for host in self.catalog.next_hosts(log).iter().chain(&log.readers) {

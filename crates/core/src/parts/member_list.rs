@@ -3,7 +3,6 @@
 use alloc::vec::Vec;
 
 use super::{ConfigurationHistory, SendCredit};
-use crate::parts::SharedSort;
 use crate::{Configuration, NodeId, Position, Quorum, VotingRole};
 
 /// Members according to the log. Updated when a configuration is appended, removed or committed.
@@ -172,7 +171,7 @@ impl MemberList {
         let members = self.history.since(committed);
         let members = members.flat_map(Configuration::members);
         let mut ids: Vec<_> = members.map(|member| member.id).collect();
-        ids.order();
+        ids.sort_unstable();
         ids.dedup();
         let others = ids.into_iter().filter(|id| *id != self.own);
         let peers = others.map(|id| PeerSlot {
@@ -199,7 +198,7 @@ fn handicap(configuration: &Configuration, id: NodeId) -> u32 {
     let voters = voters.filter(|member| member.standing == VotingRole::Voter);
     let mut higher: Vec<_> = voters.map(|member| member.priority).collect();
     higher.retain(|priority| *priority > own.priority);
-    higher.order();
+    higher.sort_unstable();
     higher.dedup();
     (higher.len() as u32).min(MemberList::HANDICAP_MAX)
 }

@@ -21,7 +21,6 @@ mod read_rounds;
 mod replay;
 mod round_trip;
 mod send_credit;
-mod small_code;
 mod window;
 
 pub use chained_log::{ChainedLog, EntryId, Runs};
@@ -40,7 +39,6 @@ pub use read_rounds::ReadRounds;
 pub use replay::Replay;
 pub use round_trip::RoundTrips;
 pub use send_credit::SendCredit;
-pub use small_code::{CollectTree, SharedSort};
 pub use window::{Limit, Window};
 
 #[doc(hidden)]

@@ -3,7 +3,6 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::parts::SharedSort;
 use crate::{Instant, NodeId};
 
 /// Recent round-trip times of a member.
@@ -128,7 +127,7 @@ impl RoundTrips {
 
 /// Returns the lower median of the known samples.
 fn median(mut recent: [Option<Duration>; 3]) -> Duration {
-    recent.order();
+    recent.sort_unstable();
     let known = recent.iter().flatten().count();
     // Unknown samples sort first.
     let median = recent[3 - known..].get(known.saturating_sub(1) / 2);

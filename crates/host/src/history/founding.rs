@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_core::parts::CollectTree;
 use quorate_core::{Founders, Incarnation, Instant, NodeId};
 use quorate_journal::{Disk, JournalError};
 
@@ -117,7 +116,7 @@ impl<D: Disk> Admission<D> {
             present.retain(|one| one.founds == Founds::WithMajority);
         }
         let disks = present.iter().map(|one| (one.id(), one.record.disk));
-        (present.len() >= self.founders_needed()).then(|| disks.collect_tree())
+        (present.len() >= self.founders_needed()).then(|| disks.collect())
     }
 
     /// Takes the next step of the founding. Returns what the member waits for, if it does.
@@ -212,7 +211,7 @@ impl<D: Disk> Admission<D> {
                 .filter(|(id, _)| *id != record.member);
             record.peers = others
                 .map(|(id, disk)| (id, KnownDisk::of_id(disk)))
-                .collect_tree();
+                .collect();
             record.ballots = Ballots::default();
         }
         // Without files it keeps no peers, so only its ballot tells the others that they are founders.

@@ -1,6 +1,5 @@
 //! The history in the directory of a member that does not run.
 
-use quorate_core::parts::CollectTree;
 use quorate_core::{ClusterId, Founders, Incarnation, NodeId};
 use quorate_journal::{
     Disk, FormerDisks, HistoryFile, Inspection, JournalError, PeerDisks, RunRecord,
@@ -44,7 +43,7 @@ impl StoredHistory {
                 disk: own,
                 former: former.map_or_else(|_| Vec::new(), |former| former.ids().to_vec()),
                 cluster,
-                peers: peers.collect_tree(),
+                peers: peers.collect(),
                 ..Record::default()
             };
             if found.watermark.get() > 0 {

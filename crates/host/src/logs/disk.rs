@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use quorate_core::parts::CollectTree;
 use quorate_journal::Disk;
 
 /// Directory of one log, or of the shared journal.
@@ -109,7 +108,7 @@ impl<D: Disk> Disk for LogDisk<D> {
         let (names, prefix) = (self.all.disk.list()?, self.path(""));
         let own = names.iter().filter_map(|name| name.strip_prefix(&prefix));
         let own: Vec<_> = own.map(str::to_owned).collect();
-        *known = Some(own.iter().cloned().collect_tree());
+        *known = Some(own.iter().cloned().collect());
         Ok(own)
     }
 

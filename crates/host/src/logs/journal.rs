@@ -10,7 +10,6 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use quorate_core::Mark;
-use quorate_core::parts::{CollectTree, SharedSort};
 use quorate_journal::{JournalError, JournalRecord, NeededRecords, RecordLocation, StreamId};
 
 use super::LogName;
@@ -126,7 +125,7 @@ impl SharedJournal {
         let found = sort_by_stream(placed, logs, |place, _, _| place)?.into_iter();
         last.mark = end;
         let streams = found.map(|(id, it)| (id, stream_of(it.name, it.records)));
-        let streams: BTreeMap<_, _> = streams.collect_tree();
+        let streams: BTreeMap<_, _> = streams.collect();
         Ok(Self {
             live_bytes: streams.values().map(Stream::bytes).sum(),
             streams,
@@ -196,7 +195,7 @@ impl SharedJournal {
             }
             self.pending.pop_front();
         }
-        copied.order();
+        copied.sort_unstable();
         copied.dedup();
         for id in copied {
             self.streams.get_mut(&id).map(Stream::find_oldest);

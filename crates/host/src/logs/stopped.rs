@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::parts::CollectTree;
 use quorate_core::{Incarnation, Mark};
 use quorate_journal::{
     Disk, JournalError, Row, SegmentItem, SetAside, SharedHead, StreamId, inspect_remains,
@@ -116,7 +115,7 @@ impl Remains {
         let streams = found.map(|(id, it)| (id, it.records.into_iter().collect()));
         Ok(Self {
             id: inspection.incarnation,
-            streams: streams.collect_tree(),
+            streams: streams.collect(),
             damage: (inspection.first_damage(&rows))
                 .map(|damage| format!("the shared journal is damaged: {damage}"))
                 .or(known_damage),

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use quorate_cluster::{
     Catalog as Placement, ChangeState, HostRecord, HostState, Log, LogId, Order as Placing,
 };
-use quorate_core::parts::{CollectTree, SharedSort};
 use quorate_core::{NodeId, Policy, Position, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -573,7 +572,7 @@ impl ClusterCatalog {
         let drained = placement
             .members()
             .filter(|it| it.1.state != HostState::Active);
-        catalog.drained = drained.map(|(id, _)| id).collect_tree();
+        catalog.drained = drained.map(|(id, _)| id).collect();
         self.policies.retain(|number, policy| {
             let mut shards = catalog.shards.values();
             shards.any(|it| it.data_set == *number && it.policy != *policy && !it.slots.is_empty())
@@ -586,11 +585,11 @@ impl ClusterCatalog {
     fn take_over(&mut self, hosts: Vec<(NodeId, String)>, voters: u8, managed: Option<DataSet>) {
         let catalog = Arc::clone(&self.catalog);
         let placement = self.parts().1;
-        let members: BTreeSet<_> = hosts.iter().map(|it| it.0).collect_tree();
+        let members: BTreeSet<_> = hosts.iter().map(|it| it.0).collect();
         let holders = placement
             .all_logs()
             .flat_map(|(_, log)| [&log.hosts, &log.leaving, placement.next_hosts(log)].concat());
-        let holders: BTreeSet<_> = holders.collect_tree();
+        let holders: BTreeSet<_> = holders.collect();
         let others = holders
             .union(&catalog.drained)
             .map(|id| (*id, String::new()));
@@ -631,7 +630,7 @@ impl Catalog {
             self.forget_changes();
             let (id, mut hosts) = (change.log.into(), change.hosts.clone());
             let shard = &self.shards[&id];
-            hosts.order_by_key(|it| Some(*it) != change.leader.or(shard.leader));
+            hosts.sort_by_key(|it| Some(*it) != change.leader.or(shard.leader));
             let change = Change {
                 shard: id,
                 goal: Goal::new(shard.slots, change.policy.unwrap_or(shard.policy), hosts),

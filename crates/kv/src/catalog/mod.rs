@@ -18,7 +18,6 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use quorate_core::parts::CollectTree;
 use quorate_core::{NodeId, Policy, Position};
 use serde::{Deserialize, Serialize};
 
@@ -229,7 +228,7 @@ impl Catalog {
         let has = |shard: &Shard| shard.hosts.contains(&host) || shard.leaving.contains(&host);
         let mut logs: BTreeSet<_> = (self.shards.iter())
             .filter_map(|(id, shard)| has(shard).then_some(*id))
-            .collect_tree();
+            .collect();
         for (_, change) in self.open_changes() {
             if change.target.is_none() && change.goal.hosts.contains(&host) {
                 logs.insert(change.shard);
@@ -257,6 +256,6 @@ impl Shard {
 }
 
 pub(crate) fn sorted(hosts: &[NodeId]) -> Vec<NodeId> {
-    let hosts: BTreeSet<_> = hosts.iter().copied().collect_tree();
+    let hosts: BTreeSet<_> = hosts.iter().copied().collect();
     hosts.into_iter().collect()
 }

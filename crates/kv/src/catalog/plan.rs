@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::parts::{CollectTree, SharedSort};
 use quorate_core::{NodeId, Policy};
 
 use super::{Catalog, Goal, Shard, ShardId};
@@ -50,7 +49,7 @@ impl Shard {
         } else {
             self.hosts.clone()
         };
-        hosts.order_by_key(|host| Some(*host) != self.leader);
+        hosts.sort_by_key(|host| Some(*host) != self.leader);
         Goal::new(self.slots, self.policy, hosts)
     }
 }
@@ -59,7 +58,7 @@ impl Catalog {
     /// Returns the slots that each of these hosts holds, unless it is drained.
     fn load<'a>(&self, hosts: &[NodeId], goals: impl Iterator<Item = &'a Goal>) -> Load {
         let hosts = hosts.iter().filter(|host| !self.drained.contains(host));
-        let mut load: Load = hosts.map(|host| (*host, 0)).collect_tree();
+        let mut load: Load = hosts.map(|host| (*host, 0)).collect();
         for goal in goals {
             for host in &goal.hosts {
                 add(&mut load, *host, goal);
@@ -70,9 +69,7 @@ impl Catalog {
 
     fn goals(&self, voters: &[NodeId]) -> BTreeMap<ShardId, Goal> {
         let shards = self.serving();
-        shards
-            .map(|(id, it)| (id, it.as_goal(voters)))
-            .collect_tree()
+        shards.map(|(id, it)| (id, it.as_goal(voters))).collect()
     }
 
     /// Places the `count` shards of a new data set, each with so many `copies`, on the `hosts` in turn, the emptiest first.
@@ -87,7 +84,7 @@ impl Catalog {
     ) -> Option<Vec<Goal>> {
         let load = self.load(hosts, self.goals(&[]).values());
         let mut hosts: Vec<_> = load.keys().copied().collect();
-        hosts.order_by_key(|host| load[host]);
+        hosts.sort_by_key(|host| load[host]);
         let mut turns = hosts.iter().copied().cycle();
         let bound = |at: u16| (u32::from(Slots::COUNT) * u32::from(at) / u32::from(count)) as u16;
         let place = |at| {
@@ -127,7 +124,7 @@ impl Catalog {
                 .iter_mut()
                 .filter(|(id, _)| self.shards[id].data_set == *number);
             let mut own: Vec<_> = own.map(|(_, goal)| goal).collect();
-            own.order_by_key(|goal| std::cmp::Reverse(goal.slots.len()));
+            own.sort_by_key(|goal| std::cmp::Reverse(goal.slots.len()));
             let mut held = self.load(hosts, own.iter().map(|goal| &**goal));
             even_copies(&mut own, &mut held);
             even_leaders(&mut own, &mut self.load(hosts, [].into_iter()));

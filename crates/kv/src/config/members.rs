@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::parts::SharedSort;
 use quorate_core::{Founders, NodeId};
 use quorate_journal::recorded_founders;
 
@@ -29,7 +28,7 @@ impl InitialMembers {
     /// Returns all members, in ascending order.
     pub fn members(&self) -> Vec<NodeId> {
         let mut members = [&self.voters[..], &self.learners[..]].concat();
-        members.order();
+        members.sort_unstable();
         members
     }
 }

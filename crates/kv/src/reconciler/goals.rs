@@ -6,7 +6,6 @@ use std::fmt;
 use std::time::Duration;
 
 use quorate_cluster::{Forecast, Goal as Aim, Health, HostState, Keeper, LogHealth};
-use quorate_core::parts::SharedSort;
 use quorate_core::{Change, Configuration, NodeId, Policy};
 
 use super::{Logs, PATIENCE, Split, TICK, Why, command, failed};
@@ -202,7 +201,7 @@ impl Goals {
         let mut all = health.logs.iter().chain([&health.catalog]);
         let is_calm = all.all(|log| log.missed_goals().all(|goal| goal == Aim::Leader));
         let mut needs = self.needs(known, &health);
-        needs.order_by_key(|(id, _)| failures(catalog, *id).count());
+        needs.sort_by_key(|(id, _)| failures(catalog, *id).count());
         needs.into_iter().find_map(|(id, need)| {
             let (shard, failed) = (&catalog.shards[&id], failures(catalog, id).count().min(8));
             let has_waited = idle >= (BACKOFF.0 * (1 << failed)).min(BACKOFF.1);

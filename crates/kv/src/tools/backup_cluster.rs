@@ -4,7 +4,6 @@ use std::fs;
 use std::path::Path;
 
 use quorate_core::Protocol;
-use quorate_core::parts::CollectTree;
 use quorate_kv::store::Slots;
 
 use super::client::is_error;
@@ -31,7 +30,7 @@ pub(super) fn save(cluster: &mut Cluster, path: &Path) -> Result<(), End> {
         manifest: read_catalog(cluster)?,
     };
     let databases = writer.manifest.data_sets.keys();
-    let mut wanted: Wanted = (databases.map(|it| (*it, Missing::new(Slots::ALL)))).collect_tree();
+    let mut wanted: Wanted = (databases.map(|it| (*it, Missing::new(Slots::ALL)))).collect();
     let problems = gather(cluster, &mut wanted, &mut |fetched, slots| {
         writer.write(fetched, slots, State::Current)
     })?;

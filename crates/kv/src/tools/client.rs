@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use quorate_core::parts::CollectTree;
 use redis_protocol::resp2::decode::decode_bytes_mut;
 use redis_protocol::resp2::types::BytesFrame;
 
@@ -89,7 +88,7 @@ pub(super) fn fields(answer: &BytesFrame) -> Fields {
     let pairs = parts.as_chunks().0.iter();
     pairs
         .filter_map(|[name, value]| text(name).zip(text(value)))
-        .collect_tree()
+        .collect()
 }
 
 /// Reads an answer that is a list of such.

@@ -5,7 +5,6 @@ use std::io;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use quorate_core::parts::SharedSort;
 use quorate_core::{Epoch, Position, Restored, SnapshotMeta};
 use quorate_kv::KvStore;
 use quorate_kv::store::Slots;
@@ -117,7 +116,7 @@ pub(super) fn gather_stale(
 ) -> Result<(), End> {
     let mut shards = cluster.shards().to_owned();
     // Slots only go to shards with higher numbers, and a stale copy may not know that they went.
-    shards.order_by_key(|shard| shard.id);
+    shards.sort_by_key(|shard| shard.id);
     for shard in shards.iter().rev() {
         let Some(missing) = missing_of(wanted, shard) else {
             continue;
@@ -125,7 +124,7 @@ pub(super) fn gather_stale(
         let position = |mut client| Begun::ask(&mut client, shard, &["LOCAL"]);
         let ask = |host| Some((cluster.on_host(host, position).ok()?.position, host));
         let mut hosts: Vec<_> = (shard.hosts.iter().map(String::as_str).filter_map(ask)).collect();
-        hosts.order();
+        hosts.sort_unstable();
         let fetch = |client| fetch(client, shard, &["LOCAL"]);
         let mut hosts = hosts.into_iter().rev();
         if let Some(fetched) = hosts.find_map(|(_, host)| cluster.on_host(host, fetch).ok()) {

@@ -5,7 +5,6 @@ use std::io;
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
-use quorate_core::parts::{CollectTree, SharedSort};
 use quorate_core::{Policy, Protocol};
 use quorate_kv::catalog::ShardId;
 use quorate_kv::store::Slots;
@@ -40,7 +39,7 @@ pub(super) struct Shard {
 impl Shard {
     fn parse(row: &Fields) -> Option<Self> {
         let mut hosts: Vec<_> = get(row, "hosts").split(',').map(str::to_owned).collect();
-        hosts.order_by_key(|id| id != get(row, "leader"));
+        hosts.sort_by_key(|id| id != get(row, "leader"));
         let id = ShardId::new(get(row, "shard").parse().ok()?);
         Some(Self {
             id,
@@ -145,7 +144,7 @@ impl Cluster {
     }
 
     pub(super) fn databases(&self) -> BTreeSet<u16> {
-        self.view.shards.iter().map(|it| it.database).collect_tree()
+        self.view.shards.iter().map(|it| it.database).collect()
     }
 
     pub(super) fn data_set(&self, database: u16) -> Option<DataSet> {
@@ -171,7 +170,7 @@ impl Cluster {
     /// Returns the ids of all hosts. Those that are down come last.
     pub(super) fn hosts(&self) -> Vec<&str> {
         let mut members: Vec<_> = self.view.members.iter().collect();
-        members.order_by_key(|it| get(it, "link") == "down");
+        members.sort_by_key(|it| get(it, "link") == "down");
         members.into_iter().map(|it| get(it, "id")).collect()
     }
 
@@ -236,7 +235,7 @@ impl Cluster {
                 break;
             }
             // Of equal catalogs, that of another host wins, because the source may be cut off.
-            ids.order_by_key(|id| id != self.view.id());
+            ids.sort_by_key(|id| id != self.view.id());
             let this = &*self;
             let views: Vec<_> = thread::scope(|scope| {
                 let ask = |id| scope.spawn(move || this.connect(id).and_then(View::read));

@@ -7,7 +7,6 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use quorate_core::parts::{CollectTree, SharedSort};
 use quorate_core::{Policy, Position};
 use quorate_kv::catalog::Catalog;
 use quorate_kv::store::Slots;
@@ -185,7 +184,7 @@ impl Manifest {
         }
         for database in this.data_sets.keys() {
             let mut all: Vec<_> = this.parts_of(*database).map(|part| part.slots).collect();
-            all.order_by_key(|slots| slots.start());
+            all.sort_by_key(|slots| slots.start());
             let follows = |end, slots: &Slots| (slots.start() == end).then(|| slots.end());
             if all.iter().try_fold(0, follows) != Some(Slots::COUNT) {
                 return Err(format!("database {database} does not have each slot once"));
@@ -228,7 +227,7 @@ impl Manifest {
     pub(super) fn tell_limits(&self) {
         let saved = self.parts.iter().filter(|it| it.state != State::Lost);
         let mut times: Vec<_> = saved.map(|it| it.time).collect();
-        times.order();
+        times.sort_unstable();
         if let [first, .., last] = times[..] {
             say!(
                 "the shards were cut at different moments, within {} ms: of two writes to different \
@@ -265,7 +264,7 @@ fn split(line: &str) -> (&str, Fields) {
     let kind = words.next().unwrap_or_default();
     let pairs = words.filter_map(|word| word.split_once('='));
     let pairs = pairs.map(|(name, value)| (name.to_owned(), printable(value)));
-    (kind, pairs.collect_tree())
+    (kind, pairs.collect())
 }
 
 const fn yes_no(yes: bool) -> &'static str {

@@ -7,7 +7,6 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
-use quorate_core::parts::{CollectTree, SharedSort};
 use quorate_core::{NodeId, Policy, Position, Protocol, WriteAck};
 use quorate_journal::{Disk, FileDisk};
 use quorate_kv::KvStore;
@@ -71,7 +70,7 @@ pub(super) fn run(words: impl Iterator<Item = OsString>) -> Result<(), End> {
         .iter()
         .flat_map(|it| it.catalog.data_sets.keys())
         .copied()
-        .collect_tree();
+        .collect();
     if database != 0 && !data_sets.contains(&database) {
         return Err(not_in_catalog(database, has_shards || catalog.is_some()));
     }
@@ -132,7 +131,7 @@ pub(super) fn sort(found: &mut [Member]) -> Result<(), End> {
         }
     }
     // As in an election, the later epoch is better, then the longer log.
-    found.order_by_key(|one| Reverse((!one.history.is_blank(), one.last.1, one.position)));
+    found.sort_by_key(|one| Reverse((!one.history.is_blank(), one.last.1, one.position)));
     Ok(())
 }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use quorate_core::parts::CollectTree;
 use quorate_kv::KvStore;
 use quorate_kv::catalog::{ClusterCatalog, ShardId};
 use quorate_kv::config::with_flags;
@@ -37,7 +36,7 @@ pub(super) fn gather(
             Err(error) => left_out(&format!("the shards in {}", dir.display()), &error),
         }
     }
-    let names: BTreeSet<_> = catalog.shards.keys().map(name_of).collect_tree();
+    let names: BTreeSet<_> = catalog.shards.keys().map(name_of).collect();
     for (dir, logs) in &hosts {
         for log in logs.names().filter(|log| !names.contains(*log)) {
             let dir = dir.display();

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use quorate_core::Restored;
-use quorate_core::parts::SharedSort;
 use quorate_kv::KvStore;
 use quorate_kv::catalog::ShardId;
 use quorate_kv::store::Slots;
@@ -280,7 +279,7 @@ fn next_order(cluster: &Cluster, database: u16, wanted: &DataSet) -> Option<Stri
         hosts.extend(others);
         hosts.truncate(copies);
         // The same step must keep its text, whoever leads.
-        hosts.order();
+        hosts.sort_unstable();
         let (id, hosts) = (shard.id, hosts.join(" "));
         return Some(format!("QUORATE SHARD {id} HOSTS {hosts}"));
     }

@@ -8,7 +8,6 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Parser;
-use quorate_core::parts::{CollectTree, SharedSort};
 use redis_protocol::resp2::types::BytesFrame;
 
 use super::arguments::parse;
@@ -186,16 +185,16 @@ fn shard_tables(reports: &Reports, problems: &mut Vec<String>) -> Option<String>
     let answered = || reports.values().flatten();
     let all = answered().map(|it| (id(&it.status).to_string(), it.shards.as_ref()));
     let best = best_informed(answered().filter(|it| it.shards.is_some()))?;
-    Some(best.shards.as_ref()?.tables(&all.collect_tree(), problems))
+    Some(best.shards.as_ref()?.tables(&all.collect(), problems))
 }
 
 /// Returns a row for each member that has answered, or that the best informed one lists.
 fn rows(reports: &Reports) -> Vec<Row> {
     let best = best_informed(reports.values().flatten()).expect("one member has answered");
-    let listed: BTreeMap<_, _> = best.members.iter().map(|it| (id(it), it)).collect_tree();
+    let listed: BTreeMap<_, _> = best.members.iter().map(|it| (id(it), it)).collect();
     let answered = reports.iter().filter(|(_, report)| report.is_ok());
     let mut ids: Vec<_> = answered.map(|(id, _)| id).chain(listed.keys()).collect();
-    ids.order();
+    ids.sort_unstable();
     ids.dedup();
     let row = |id: &u64| {
         let entry = listed.get(id);

@@ -5,8 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use quorate_core::parts::CollectTree;
-
 use super::client::{Client, Fields, fields, get, rows};
 use super::status::{health, table};
 
@@ -98,7 +96,7 @@ impl ShardReport {
         let row =
             |it: &Fields| ["about", "goal", "level", "why"].map(|name| get(it, name).to_owned());
         let mut goals: Vec<_> = self.findings.iter().map(row).collect();
-        let mut known: BTreeSet<_> = self.findings.iter().map(subject).collect_tree();
+        let mut known: BTreeSet<_> = self.findings.iter().map(subject).collect();
         for (host, report) in all.iter().filter_map(|(id, it)| Some((id, (*it)?))) {
             // A host with an older catalog would advise what is done already.
             let counts = |it: &&Fields| {

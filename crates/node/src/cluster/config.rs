@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use quorate_cluster::{Catalog, HostRecord, Settings, Timing};
 use quorate_core::NodeId;
-use quorate_core::parts::CollectTree;
 use quorate_transport::{ClientListener, check_loopback};
 
 use super::ClusterError;
@@ -57,7 +56,7 @@ impl ClusterConfig {
         seeds: impl IntoIterator<Item = (NodeId, impl Into<String>)>,
     ) -> Self {
         let seeds = seeds.into_iter().map(|(id, address)| (id, address.into()));
-        let seeds: BTreeMap<_, String> = seeds.collect_tree();
+        let seeds: BTreeMap<_, String> = seeds.collect();
         let record = HostRecord::at(seeds.get(&id).map_or(NO_ADDRESS, String::as_str));
         let mut host = HostConfig::new(CLUSTER, id, dir)
             .peers(seeds.clone())

@@ -9,7 +9,6 @@ use quorate_cluster::{
     Standing, Timing,
 };
 use quorate_core::NodeId;
-use quorate_core::parts::CollectTree;
 use quorate_journal::JournalError;
 use tokio::sync::{Semaphore, watch};
 
@@ -93,7 +92,7 @@ fn places_of_hosts(driver: &Driver<Typed>) -> BTreeMap<NodeId, (String, Place)> 
         };
         Some((id, (keeper.client_address(id)?.to_owned(), place)))
     });
-    hosts.collect_tree()
+    hosts.collect()
 }
 
 impl Program for Typed {

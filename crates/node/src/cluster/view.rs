@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_cluster::{Catalog, CopyId, Health, Log, LogId, Standing, Trouble};
-use quorate_core::parts::SharedSort;
 use quorate_core::{ClusterId, NodeId, ReadLevel, RequestError};
 use quorate_host::HistoryId;
 use tokio::sync::watch;
@@ -132,7 +131,7 @@ impl View {
         };
         let mut hosts = [&log.hosts[..], &log.readers].concat();
         hosts.retain(|host| self.hosts.contains_key(host));
-        hosts.order_by_key(|host| (!is_live(host), Some(*host) != leader));
+        hosts.sort_by_key(|host| (!is_live(host), Some(*host) != leader));
         let live_copies = hosts.partition_point(is_live);
         (hosts, live_copies)
     }
@@ -177,7 +176,7 @@ impl Front {
     pub(super) fn locate(&self, catalog: &Catalog, id: Option<LogId>) -> Option<Found> {
         let view = self.view.borrow();
         let mut all: Vec<_> = view.hosts.iter().collect();
-        all.order_by_key(|(id, _)| **id != self.id);
+        all.sort_by_key(|(id, _)| **id != self.id);
         let (hosts, places) = all.into_iter().map(|(_, host)| host.clone()).unzip();
         let (log, details) = match id.and_then(|id| Some((id, catalog.logs.get(&id)?))) {
             Some((id, log)) => {

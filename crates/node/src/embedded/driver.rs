@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_cluster::{Action, CopyId, CopyState, Keeper, Local, Opening, Order, Settings, Task};
-use quorate_core::parts::CollectTree;
 use quorate_core::{Durability, NodeId, Position, ReadLevel};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -347,7 +346,7 @@ impl<P: Program> Driver<P> {
         let of_catalog = self.log.iter().flat_map(Node::refusals);
         self.local.refusals = of_catalog
             .chain(self.mailbox.transport.refusals())
-            .collect_tree();
+            .collect();
         self.local.catalog = self.looked_at.as_ref().map(P::placement).cloned();
     }
 

@@ -18,7 +18,6 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_core::Position;
-use quorate_core::parts::SharedSort;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -110,7 +109,7 @@ fn list(folder: &Path) -> io::Result<Vec<Listed>> {
             });
         }
     }
-    files.order();
+    files.sort_unstable();
     Ok(files)
 }
 

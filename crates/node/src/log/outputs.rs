@@ -1,7 +1,6 @@
 //! Driver of the engine: it takes the requests of clients and operators, and answers them.
 
 use bytes::Bytes;
-use quorate_core::parts::CollectTree;
 use quorate_core::{
     Clock, Position, Replica, ReplicatedLog, RequestError, SessionCall, StateMachine, Ticket,
 };
@@ -139,7 +138,7 @@ impl<S: StateMachine> Outputs<S> {
                 tell(answer, (replica.applied(), replica.restored_from()));
             }
             Request::MemoryRoom { answer } => {
-                tell(answer, replica.memory_room(clock.now).collect_tree());
+                tell(answer, replica.memory_room(clock.now).collect());
             }
             Request::MarkBesideLogs { answer } => {
                 // This blocks for two syncs, once in the life of a directory.

@@ -3,7 +3,6 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use quorate_core::parts::SharedSort;
 use quorate_core::{ByteBudget, Life, NodeId};
 
 use crate::LinkLimits;
@@ -69,7 +68,7 @@ impl LearnerConfig {
     pub(crate) fn sources(&self) -> Vec<NodeId> {
         let mut learners = self.learners.clone();
         learners.retain(|id| *id < self.id);
-        learners.order_by(|a, b| b.cmp(a));
+        learners.sort_unstable_by_key(|id| core::cmp::Reverse(*id));
         learners.dedup();
         let turn = self.id.get() as usize % self.voters.len();
         let voters = self.voters.iter().cycle().skip(turn);

@@ -5,7 +5,6 @@ mod returns;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use quorate_core::parts::CollectTree;
 use quorate_core::{Configuration, Epoch, Mark, NodeId, Position};
 
 use super::choices::Choices;
@@ -289,7 +288,7 @@ impl DiskView {
         let found: BTreeMap<Mark, u64> = records
             .iter()
             .map(|(mark, payload, _)| (*mark, *payload))
-            .collect_tree();
+            .collect();
         let mut all = self.synced.iter();
         let Some((mark, _)) = all.find(|(mark, payload)| found.get(mark) != Some(payload)) else {
             return Ok(());

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use quorate_core::parts::CollectTree;
 use quorate_core::{ApplyContext, MalformedSnapshot, SnapshotSource, StateMachine};
 use serde::{Deserialize, Serialize};
 
@@ -93,7 +92,7 @@ impl StateMachine for ScriptMachine {
             (client, Cell { taken, value })
         };
         Ok(Self {
-            cells: cells.iter().map(cell).collect_tree(),
+            cells: cells.iter().map(cell).collect(),
         })
     }
 

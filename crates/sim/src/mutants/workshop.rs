@@ -7,8 +7,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_core::parts::CollectTree;
-
 use super::{Mutant, switch};
 
 /// Builds and runs mutants in a copy of the workspace.
@@ -169,7 +167,7 @@ impl Workshop {
             Ok((file.to_owned(), [old, new]))
         };
         let edits: io::Result<_> = files
-            .collect_tree::<BTreeSet<_>>()
+            .collect::<BTreeSet<_>>()
             .into_iter()
             .map(edit)
             .collect();
@@ -325,7 +323,7 @@ fn names(directory: &Path) -> io::Result<BTreeSet<OsString>> {
     let entries = fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name()));
     let all: io::Result<BTreeSet<OsString>> = entries.collect();
     let is_copied = |name: &OsString| LEFT_OUT.iter().all(|left_out| name != left_out);
-    Ok(all?.into_iter().filter(is_copied).collect_tree())
+    Ok(all?.into_iter().filter(is_copied).collect())
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use quorate_core::Rng;
-use quorate_core::parts::SharedSort;
 
 use super::draw::{LEASE_PPM, pick};
 use super::leases::{FAST, SLOW};
@@ -35,7 +34,7 @@ pub(super) fn draw(dice: &mut Rng, extended: &mut ExtendedPlan) {
         }
         at += timeout * 8;
     }
-    extended.plan.faults.order_by_key(|planned| planned.at);
+    extended.plan.faults.sort_by_key(|planned| planned.at);
 }
 
 /// Changes the members during an election while the disk of one voter is slow.

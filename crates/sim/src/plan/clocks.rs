@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use quorate_core::Rng;
-use quorate_core::parts::SharedSort;
 
 use super::{Fault, Plan, Planned};
 use crate::Moment;
@@ -31,7 +30,7 @@ pub(super) fn draw(rng: &mut Rng, plan: &mut Plan) {
             jump(plan, member, at, hours * HOUR);
         }
     }
-    plan.faults.order_by_key(|planned| planned.at);
+    plan.faults.sort_by_key(|planned| planned.at);
 }
 
 fn stand_still(rng: &mut Rng, plan: &mut Plan, member: usize, from: u64) {

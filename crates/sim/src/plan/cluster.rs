@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use quorate_core::Rng;
-use quorate_core::parts::SharedSort;
 
 use super::dice::{millis, pick};
 use super::hosts::{Class, Drawn::Usual, Generator, settings, some};
@@ -168,8 +167,8 @@ impl ExtendedPlan {
             this.add(Moment::START, ClusterFault::Overlap);
             this.add(Moment::START, ClusterFault::Delays(rng.next()));
         }
-        this.plan.faults.order_by_key(|planned| planned.at);
-        this.extra.order_by_key(|fault| fault.at);
+        this.plan.faults.sort_by_key(|planned| planned.at);
+        this.extra.sort_by_key(|fault| fault.at);
         this
     }
 
@@ -206,8 +205,8 @@ impl ExtendedPlan {
         if !rng.one_in(3) {
             this.add_storm(&mut rng);
         }
-        this.plan.faults.order_by_key(|planned| planned.at);
-        this.extra.order_by_key(|fault| fault.at);
+        this.plan.faults.sort_by_key(|planned| planned.at);
+        this.extra.sort_by_key(|fault| fault.at);
         this
     }
 

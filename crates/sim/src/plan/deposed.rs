@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use quorate_core::Rng;
-use quorate_core::parts::SharedSort;
 
 use super::traps::{put, transfer};
 use super::{Blow, Fault, Plan};
@@ -42,5 +41,5 @@ pub(super) fn draw(dice: &mut Rng, plan: &mut Plan, transfers: bool) {
         }
     }
     plan.faults.retain(|planned| planned.at < plan.heals);
-    plan.faults.order_by_key(|planned| planned.at);
+    plan.faults.sort_by_key(|planned| planned.at);
 }

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use quorate_core::Rng;
-use quorate_core::parts::SharedSort;
 
 pub(super) use super::dice::{LEASE_PPM, millis, pick};
 use super::strikes::Draw;
@@ -168,7 +167,7 @@ fn usual(seed: u64, options: &Options) -> Plan {
         (members + spares, lasts, limits.election_timeout),
         &mut faults,
     );
-    faults.order_by_key(|planned| planned.at);
+    faults.sort_by_key(|planned| planned.at);
     let gone = lost.iter().fold(0u16, |gone, member| gone | 1 << member);
     let everybody = (1u16 << (members + spares)) - 1;
     Plan {

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use quorate_core::Rng;
-use quorate_core::parts::SharedSort;
 
 use crate::{
     Cluster, ExtendedPlan, ExtraFault, ExtraFaultKind, Fault, Guarantee, Moment, Options, Plan,
@@ -175,7 +174,7 @@ fn draw_faults(mut rng: Rng, plan: &Plan) -> Vec<ExtraFault> {
         let at = Moment(plan.heals.0 / 8 + rng.below(plan.heals.0 / 2));
         extra.extend(lonely_start(at, victim, plan.members, rng.one_in(2)));
     }
-    extra.order_by_key(|fault| fault.at);
+    extra.sort_by_key(|fault| fault.at);
     extra
 }
 

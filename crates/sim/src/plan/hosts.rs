@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use quorate_core::parts::SharedSort;
 use quorate_core::{ReplicationMode, Rng};
 
 use super::dice::{millis, pick};
@@ -139,8 +138,8 @@ impl ExtendedPlan {
         if rng.one_in(2) {
             generator.scatter(&some(&mut rng, OF_LOGS), &mut extended);
         }
-        extended.plan.faults.order_by_key(|planned| planned.at);
-        extended.extra.order_by_key(|fault| fault.at);
+        extended.plan.faults.sort_by_key(|planned| planned.at);
+        extended.extra.sort_by_key(|fault| fault.at);
         extended
     }
 }

@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use quorate_core::Rng;
-use quorate_core::parts::SharedSort;
 
 use super::draw::pick;
 use super::{Blow, Fault, Plan, Planned};
@@ -40,7 +39,7 @@ pub(super) fn draw(dice: &mut Rng, plan: &mut Plan) {
         let at = dice.duration(Duration::ZERO, lasts);
         trap(dice, plan, at, heir);
     }
-    plan.faults.order_by_key(|planned| planned.at);
+    plan.faults.sort_by_key(|planned| planned.at);
 }
 
 /// Disconnects or pauses the leader, and sends reads to all members when its lease must be over.

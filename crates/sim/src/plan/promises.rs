@@ -8,7 +8,6 @@
 use std::time::Duration;
 
 use quorate_core::Rng;
-use quorate_core::parts::SharedSort;
 
 use super::traps::{clear, cut, put, transfer};
 use super::{ExtendedPlan, ExtraFault, ExtraFaultKind, Fault, Loss};
@@ -52,5 +51,5 @@ pub(super) fn draw(rng: &mut Rng, extended: &mut ExtendedPlan, transfers: bool) 
         extra.push(ExtraFault::new(Moment::START.after(at), wiped, kind));
         at += timeout * 8;
     }
-    plan.faults.order_by_key(|planned| planned.at);
+    plan.faults.sort_by_key(|planned| planned.at);
 }

@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use quorate_core::Rng;
-use quorate_core::parts::SharedSort;
 
 use super::traps::put;
 use super::{Fault, Plan};
@@ -47,5 +46,5 @@ pub(super) fn draw(dice: &mut Rng, plan: &mut Plan) {
             at += APART * 2;
         }
     }
-    plan.faults.order_by_key(|planned| planned.at);
+    plan.faults.sort_by_key(|planned| planned.at);
 }

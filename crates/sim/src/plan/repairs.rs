@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use quorate_core::Rng;
-use quorate_core::parts::SharedSort;
 
 use super::traps::{clear, put};
 use super::{ExtendedPlan, ExtraFault, ExtraFaultKind, Fault};
@@ -42,5 +41,5 @@ pub(super) fn draw(rng: &mut Rng, extended: &mut ExtendedPlan) {
         Duration::ZERO,
         kind,
     ));
-    plan.faults.order_by_key(|planned| planned.at);
+    plan.faults.sort_by_key(|planned| planned.at);
 }

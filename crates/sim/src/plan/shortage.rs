@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use quorate_core::Rng;
-use quorate_core::parts::SharedSort;
 
 use super::{Fault, Plan, Planned};
 use crate::Moment;
@@ -31,7 +30,7 @@ pub(super) fn draw(dice: &mut Rng, plan: &mut Plan) {
         let at = dice.duration(Duration::ZERO, lasts);
         spell(dice, plan, at);
     }
-    plan.faults.order_by_key(|planned| planned.at);
+    plan.faults.sort_by_key(|planned| planned.at);
 }
 
 /// Fills the disks of all members, or of a random part of them. In half of the cases, processes are killed meanwhile.

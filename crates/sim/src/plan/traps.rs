@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use quorate_core::Rng;
-use quorate_core::parts::SharedSort;
 
 use super::draw::LEASE_PPM;
 use super::leases::{FAST, SLOW};
@@ -44,7 +43,7 @@ pub(super) fn draw(dice: &mut Rng, plan: &mut Plan, transfers: bool) {
         }
         at += timeout * 6;
     }
-    plan.faults.order_by_key(|planned| planned.at);
+    plan.faults.sort_by_key(|planned| planned.at);
 }
 
 /// Disconnects the leader with the slow clock again and again, and sends requests to all members just
@@ -74,7 +73,7 @@ pub(super) fn draw_lease_ends(rng: &mut Rng, extended: &mut ExtendedPlan) {
         crowd(rng, plan, at + timeout * 4 / 5, timeout * 3 / 10);
         at += timeout * 3;
     }
-    plan.faults.order_by_key(|planned| planned.at);
+    plan.faults.sort_by_key(|planned| planned.at);
 }
 
 /// Gives one member the slowest clock for the whole run, and all others the fastest.

@@ -4,7 +4,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::parts::{MemberMap, SharedSort, list_limit};
+use crate::parts::{MemberMap, list_limit};
 use crate::replica::ReplicaConfig;
 use crate::{Instant, NodeId, Position, SnapshotMeta};
 
@@ -166,7 +166,7 @@ impl Serving {
         self.purse -= i64::from(asked.length);
         // Receivers take turns, because one that long gets nothing gives its fetch up.
         let waiting = self.waiting.make_contiguous();
-        waiting.order_by_key(|other| other.to == asked.to);
+        waiting.sort_by_key(|other| other.to == asked.to);
         Some(asked)
     }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use quorate_core::NodeId;
-use quorate_core::parts::{CollectTree, SharedSort};
 
 use super::status::{Fields, joined, or, yes_no};
 use crate::catalog::{Catalog, Change, ClusterCatalog, ShardId, State};
@@ -11,7 +10,7 @@ use crate::catalog::{Catalog, Change, ClusterCatalog, ShardId, State};
 pub(super) fn databases(catalog: &Catalog, known: Option<&ClusterCatalog>) -> Vec<Fields> {
     let fields = |(number, data_set): (&u16, &crate::catalog::DataSet)| {
         let shards = || catalog.serving().filter(|(_, it)| it.data_set == *number);
-        let policies: BTreeSet<_> = shards().map(|(_, it)| it.policy.to_string()).collect_tree();
+        let policies: BTreeSet<_> = shards().map(|(_, it)| it.policy.to_string()).collect();
         let is_default =
             known.is_some_and(|known| shards().all(|(id, _)| known.has_default_copies(id)));
         vec![
@@ -29,7 +28,7 @@ pub(super) fn databases(catalog: &Catalog, known: Option<&ClusterCatalog>) -> Ve
 /// The first log is on `all` hosts.
 pub(super) fn shards(catalog: &Catalog, all: &[NodeId]) -> Vec<Fields> {
     let mut shards: Vec<_> = catalog.serving().collect();
-    shards.order_by_key(|(_, shard)| (shard.data_set, shard.slots.start()));
+    shards.sort_by_key(|(_, shard)| (shard.data_set, shard.slots.start()));
     let fields = shards.into_iter().map(|(id, shard)| {
         let hosts = if id == ShardId::FIRST {
             all

@@ -3,7 +3,6 @@
 use std::future::Future;
 use std::time::Duration;
 
-use quorate_core::parts::SharedSort;
 use quorate_core::{NodeId, ReadLevel, RequestError};
 use quorate_node::tasks::spawn;
 use quorate_node::{Backup, FoundingError, Leadership, OrderError, Promoted};
@@ -135,7 +134,7 @@ impl Admin for Backing {
 
     fn peers(&self) -> Vec<NodeId> {
         let mut peers: Vec<_> = self.node.links().iter().map(|link| link.peer).collect();
-        peers.order();
+        peers.sort_unstable();
         peers.dedup();
         peers
     }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_cluster::{Health, LogState};
-use quorate_core::parts::CollectTree;
 use quorate_core::{Configuration, LinkStatus, NodeId, Policy, Position, StateMachine, Timestamp};
 use quorate_node::{CopyStatus, Digest, HistoryStatus, Node, PeerProgress};
 use quorate_transport::LaneStatus;
@@ -91,7 +90,7 @@ impl Status {
         let ids = configuration.members().iter().map(|member| member.id);
         let addresses = ids.map(|id| (id, (peer_address(node, id), client_address(node, id))));
         Self {
-            addresses: addresses.collect_tree(),
+            addresses: addresses.collect(),
             node: status,
             configuration,
             shard: ShardId::FIRST,
@@ -104,10 +103,7 @@ impl Status {
             history,
             modes,
             lanes: node.links(),
-            progress: progress
-                .into_iter()
-                .map(|peer| (peer.id, peer))
-                .collect_tree(),
+            progress: progress.into_iter().map(|peer| (peer.id, peer)).collect(),
         }
     }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use quorate_cluster::{FirstLog, FirstLogTracker, MemberReport, Peer};
-use quorate_core::parts::CollectTree;
 use quorate_node::embedded::state_of;
 use tokio::time::{sleep, timeout};
 
@@ -69,6 +68,6 @@ fn describe(router: &Router<Backing>, peers: Vec<Peer>) -> FirstLog {
         is_stopping: router.is_stopping.load(Ordering::Relaxed),
         linked: connected
             .map(|lane| (lane.peer, report(lane.peer)))
-            .collect_tree(),
+            .collect(),
     }
 }

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_cluster::{Catalog as Placement, CopyId, LogState, Opening, Order as Placing};
-use quorate_core::parts::CollectTree;
 use quorate_core::{NodeId, Position, RequestError, StateMachine};
 use quorate_node::embedded::{Asker, Driver, OpenCopy, Program, open_copy};
 use quorate_node::tasks::boxed;
@@ -322,12 +321,10 @@ impl ShardHost {
         let node = &first.member.node;
         let members = node.configuration();
         let members = members.members().iter().map(|member| member.id);
-        let hosts: Hosts = members
-            .map(|id| (id, client_address(node, id)))
-            .collect_tree();
+        let hosts: Hosts = members.map(|id| (id, client_address(node, id))).collect();
         let former = self.router.map();
         let open = others.iter().copied().chain([first]);
-        let open: BTreeMap<_, _> = open.map(|route| (route.id, &route.member)).collect_tree();
+        let open: BTreeMap<_, _> = open.map(|route| (route.id, &route.member)).collect();
         let knows_leader = |id| Some(open.get(&id)?.knows_leader());
         let view = &self.router.view;
         let service = view.service(&former.service, &catalog, knows_leader);
@@ -433,7 +430,7 @@ impl Program for Shards {
         let open = || driver.open_copies().filter(|it| is_present(&it.0));
         *lock(&keeping.open) = open()
             .map(|(id, it)| (id.log.into(), it.0.clone()))
-            .collect_tree();
+            .collect();
         let copies = known
             .placement
             .all_logs()
@@ -445,7 +442,7 @@ impl Program for Shards {
                 .and_then(|it| it.failure.as_deref());
             Some((id.log.into(), with_flags(failure.or(keeper.held_for(id))?)))
         };
-        *lock(&keeping.failures) = copies.filter_map(failure).collect_tree();
+        *lock(&keeping.failures) = copies.filter_map(failure).collect();
         *lock(&keeping.catalog) = Some(known.clone());
         let serving: Vec<_> = open()
             .filter(|it| keeper.serves(it.0))

@@ -7,7 +7,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::parts::CollectTree;
 use quorate_node::tasks::boxed;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -38,9 +37,7 @@ pub(super) async fn keep_ports<M: Shard>(
             .data_sets
             .iter()
             .filter(|_| !router.refuses_clients());
-        let wanted: BTreeSet<_> = all
-            .map(|(number, it)| (*number, it.port_offset))
-            .collect_tree();
+        let wanted: BTreeSet<_> = all.map(|(number, it)| (*number, it.port_offset)).collect();
         ports.retain(|port, _| wanted.contains(port));
         let mut taken = BTreeMap::new();
         for (database, offset) in wanted {

@@ -20,7 +20,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::NodeId;
-use quorate_core::parts::CollectTree;
 use quorate_node::embedded::Format;
 use quorate_node::tasks::spawn_blocking;
 use serde::{Deserialize, Serialize};
@@ -160,7 +159,7 @@ impl<'a> Coverage<'a> {
     pub(crate) fn suits(&self, map: &ClientMap, read_at: u64) -> bool {
         // A recent map may show a change that has not reached this host.
         let is_settled = self.now.saturating_sub(self.changed_at.max(read_at)) > ROUND_MILLIS;
-        let asked: BTreeSet<_> = map.0.iter().map(|it| it.1).collect_tree();
+        let asked: BTreeSet<_> = map.0.iter().map(|it| it.1).collect();
         let is_right = |&(slots, primary): &(Slots, NodeId)| {
             // The present primary stands in for the one in the map, if the client asks it, too.
             let heir = Some(primary).filter(|it| is_settled && asked.contains(it));

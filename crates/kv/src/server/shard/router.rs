@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_cluster::{Availability, Service};
-use quorate_core::parts::CollectTree;
 use quorate_core::{Durability, NodeId, Policy, ReadLevel};
 use tokio::sync::watch;
 use tokio::time::{timeout, timeout_at};
@@ -141,7 +140,7 @@ impl<M: super::Shard> Map<M> {
         });
         let mut map = Self {
             own,
-            routes: routes.collect_tree(),
+            routes: routes.collect(),
             catalog,
             is_stored,
             hosts,
@@ -151,7 +150,7 @@ impl<M: super::Shard> Map<M> {
         };
         let changes = map.catalog.open_changes().map(|(_, change)| change);
         let wanted = changes.filter(|it| it.goal.hosts.contains(&own));
-        let wanted: BTreeSet<_> = wanted.map(|it| it.shard).collect_tree();
+        let wanted: BTreeSet<_> = wanted.map(|it| it.shard).collect();
         for (id, shard) in map.catalog.serving() {
             let is_open = map.routes.contains_key(&id) && !shard.leaving.contains(&own);
             let span = Span {

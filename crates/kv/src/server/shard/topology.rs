@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use quorate_core::NodeId;
-use quorate_core::parts::CollectTree;
 
 use super::Shard;
 use super::router::Map;
@@ -111,7 +110,7 @@ impl<'a, M: Shard> Topology<'a, M> {
 
     /// Returns all hosts with their roles.
     pub(crate) fn roles(&self) -> BTreeMap<NodeId, Role> {
-        (self.map.hosts.keys().map(|id| (*id, self.role(*id)))).collect_tree()
+        (self.map.hosts.keys().map(|id| (*id, self.role(*id)))).collect()
     }
 
     /// Returns the epoch of a host. It rises when the host gains slots, as primary or as replica.
@@ -176,7 +175,7 @@ impl History {
         let mut records: BTreeMap<_, _> = known
             .filter(|(database, _)| catalog.data_sets.contains_key(database))
             .map(|key| (key, Record::default()))
-            .collect_tree();
+            .collect();
         for (_, shard) in catalog.serving() {
             let own = Some(&shard.hosts[..]).filter(|it| !it.is_empty());
             for &host in own.unwrap_or(hosts) {

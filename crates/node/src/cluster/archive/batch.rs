@@ -4,7 +4,6 @@ use std::fmt;
 use std::sync::Mutex;
 
 use futures_util::{StreamExt, stream};
-use quorate_core::parts::SharedSort;
 
 use super::{Archive, ArchiveError, Point, Result};
 use crate::runtime::{BoxFuture, lock};
@@ -135,7 +134,7 @@ impl<'a> Batch<'a> {
                 Err(error) => failed.push((name, error)),
             }
         }
-        done.order_by_key(|report| (report.name.clone(), report.point.time));
+        done.sort_by_key(|report| (report.name.clone(), report.point.time));
         if failed.is_empty() {
             Ok(done)
         } else {

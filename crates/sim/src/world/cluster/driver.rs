@@ -8,7 +8,6 @@ use bytes::Bytes;
 use quorate_cluster::{
     Action, Catalog, CopyId, HostRecord, Keeper, Local, LogId, Order, Settings, Task,
 };
-use quorate_core::parts::CollectTree;
 use quorate_core::{NodeId, Position, ReadLevel, RequestError, Ticket, encode_command};
 use quorate_host::engine::{Request, WriteKind};
 
@@ -92,7 +91,7 @@ impl World<'_> {
     pub(in crate::world) fn start_keeper(&mut self, host: usize) {
         let (member, cluster) = (self.hosts[host].member, self.cluster());
         let seed = |member| (id(member), format!("host-{}", id(member)));
-        let mut seeds: BTreeMap<_, _> = (0..cluster.seeds).map(seed).collect_tree();
+        let mut seeds: BTreeMap<_, _> = (0..cluster.seeds).map(seed).collect();
         if member >= cluster.seeds {
             // The first hosts may be gone, so the operator also names present ones.
             let present = cluster.truth.members().filter(|it| it.0 != id(member));

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_cluster::{Catalog, CopyId, Log, LogId, Order};
-use quorate_core::parts::CollectTree;
 use quorate_core::{NodeId, Rng};
 
 use super::checks::ensure;
@@ -165,7 +164,7 @@ impl Restores {
         truth: &Catalog,
         was_live: impl Fn(NodeId, CopyId) -> bool,
     ) -> Result<Vec<&'static str>, Violation> {
-        let names: BTreeSet<_> = truth.all_logs().map(|(_, log)| &log.name).collect_tree();
+        let names: BTreeSet<_> = truth.all_logs().map(|(_, log)| &log.name).collect();
         let holds = names.len() == truth.logs.len();
         ensure(holds, "a name means one log (G13)", || {
             format!("{:?}", truth.logs)

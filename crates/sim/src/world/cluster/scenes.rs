@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_cluster::{HostState, Order};
-use quorate_core::parts::SharedSort;
 use quorate_core::{NodeId, Rng};
 
 use super::operator::some_of;
@@ -205,7 +204,7 @@ impl World<'_> {
             return Vec::new();
         };
         // The new hosts come first.
-        hosts.order_by_key(|it| log.hosts.contains(it));
+        hosts.sort_by_key(|it| log.hosts.contains(it));
         hosts.truncate(3);
         let order = Cue::Order(Order::Move(id, hosts.clone()));
         match scene {

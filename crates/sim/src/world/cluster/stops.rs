@@ -1,6 +1,5 @@
 //! Scene in which an operator stops each host that says that it may stop.
 
-use quorate_core::parts::CollectTree;
 use quorate_core::{Instant, NodeId, Rng};
 
 use super::machines::MachineFault;
@@ -89,7 +88,7 @@ impl PlannedStop {
                 Some(Ok(())) => {
                     world.trace.mark("a stop was approved");
                     world.cluster_mut().probe.promised =
-                        votes(world, host).map(|(log, _)| log).collect_tree();
+                        votes(world, host).map(|(log, _)| log).collect();
                     world.driver(place).keeper.stop();
                     vec![Cue::PlannedStop(Self::Stop { host, is_well })]
                 }

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use quorate_core::Position;
-use quorate_core::parts::SharedSort;
 
 use super::name::Object;
 use crate::archive::{Point, Span};
@@ -53,7 +52,7 @@ impl Chain {
             wanted = Some(link.series);
             upto = upto.min(link.upto.0);
         }
-        chain.order_by_key(|object| (object.start().position, object.last.position));
+        chain.sort_by_key(|object| (object.start().position, object.last.position));
         Self(chain)
     }
 
