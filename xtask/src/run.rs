@@ -76,7 +76,9 @@ pub(crate) fn mutants(arguments: &[OsString]) -> Result<bool> {
 pub(crate) fn loom() -> Result<bool> {
     let mut command = cargo();
     command
-        .args(["test", "--profile", "loom", "--package", "quorate-handoff"])
+        .args(["test", "--release", "--package", "quorate-handoff"])
+        // In the usual directory, `--cfg loom` would rebuild everything else.
+        .args(["--target-dir", "target/loom"])
         .args(["--test", "loom_*"])
         .env("RUSTFLAGS", "--cfg loom");
     succeeds(command)
