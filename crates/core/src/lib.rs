@@ -138,7 +138,6 @@ pub use parts::{DurableQueue, Limit, Proposals, Window};
 pub use policy::{Policy, PolicyError, Protocol};
 pub use quorum::{Quorum, QuorumError};
 pub use ranges::Ranges;
-#[doc(hidden)]
 #[allow(deprecated, reason = "former names")]
 pub use renamed::*;
 #[doc(hidden)]

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 
+#[doc(no_inline)]
 pub use crate::{
     ActiveMode as Flow, AutoPromotion as Wish, AutoPromotionProgress as WishAnswer,
     BatchKind as Kind, CommitInfo as News, LeadershipError as Unfit, ReplicaMessage as Parcel,
@@ -34,7 +35,6 @@ pub type Image<S> = SnapshotStream<S>;
 pub type Gate<T> = DurableQueue<T>;
 
 impl Member {
-    #[doc(hidden)]
     #[deprecated(note = "renamed to `with_auto_promotion`")]
     pub fn wishing(self, wish: AutoPromotion) -> Self {
         self.with_auto_promotion(wish)
@@ -42,7 +42,6 @@ impl Member {
 }
 
 impl Batch {
-    #[doc(hidden)]
     #[deprecated(note = "renamed to `header`")]
     pub fn hollow(&self) -> BatchHeader {
         self.header()
@@ -50,7 +49,6 @@ impl Batch {
 }
 
 impl BatchHeader {
-    #[doc(hidden)]
     #[deprecated(note = "renamed to `with_body`")]
     pub fn fill(self, body: Bytes) -> Option<Batch> {
         self.with_body(body)
@@ -58,13 +56,11 @@ impl BatchHeader {
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
-    #[doc(hidden)]
     #[deprecated(note = "renamed to `request_snapshot`")]
     pub fn want_snapshot(&mut self) -> Option<Position> {
         self.request_snapshot()
     }
 
-    #[doc(hidden)]
     #[deprecated(note = "renamed to `fail_pending`")]
     pub fn abandon(&mut self, out: &mut Effects<L, S>) {
         self.fail_pending(out);

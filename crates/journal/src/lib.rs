@@ -79,7 +79,7 @@ mod watermark;
 pub use self::{
     batch::Entry, peer_disks::PeerBook, slow_disk::Slowness, snapshot::Incoming, survey::Cut,
 };
-#[doc(hidden)]
+#[doc(no_inline)]
 pub use self::{
     inspect::SegmentItem as Stretch, mem::DiskFault as Fault, peer_disks::PeerDiskCheck as Meeting,
     segments::SpareSegment as Room, thread::JournalEvent as Event,

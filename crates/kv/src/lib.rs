@@ -38,6 +38,6 @@ pub mod shards {
     pub use crate::reconciler::*;
 }
 
-#[doc(hidden)]
+#[doc(no_inline)]
 pub use store::CommandError as Refusal;
 pub use store::{Command, CommandError, KvStore, Reply};

@@ -133,7 +133,7 @@ pub use config::{ConfigError, LinkConfig, NodeConfig};
 #[cfg(feature = "embedded")]
 #[doc(inline)]
 pub use embedded::ClusterEnd;
-#[doc(hidden)]
+#[doc(no_inline)]
 pub use error::StopReason as Stopped;
 pub use error::{LogFailure, StartError, StopReason};
 pub use host::{Host, HostConfig, HostError, HostStatus, LogConfig};

@@ -4,17 +4,19 @@
 //! acknowledged commands when some of them fail. Commands are applied at most once, reads can be
 //! linearizable, and errors say if a command may have been applied.
 //!
-//! Write a [`TypedStateMachine`], and start a `Cluster` on each host. It founds, joins and repairs by
+//! Write a [`TypedStateMachine`], and start a [`Cluster`] on each host. It founds, joins and repairs by
 //! itself, and places the copies of each log. `docs/library/tutorial.md` does that step by step.
 //!
 //! | to | use |
 //! |---|---|
-//! | write a state machine | [`TypedStateMachine`], `Queryable`, [`ApplyContext`] |
-//! | start a host | `Cluster`, `ClusterConfig`, [`NodeId`] |
-//! | create a log | `LogSpec` |
-//! | write, read and watch it | `Client`, [`ReadLevel`], `ClientError` |
-//! | do that from another process | `ClusterClient` |
-//! | test your program | `TestCluster` |
+//! | write a state machine | [`TypedStateMachine`], [`Queryable`], [`ApplyContext`] |
+//! | write one on bytes, or keep its state on disk | [`StateMachine`], [`DiskMachine`] |
+//! | start a host | [`Cluster`], [`ClusterConfig`], [`NodeId`] |
+//! | create a log, and choose its protocol | [`LogSpec`], [`Policy`] |
+//! | write, read and watch it | [`Client`], [`ReadLevel`], [`ClientError`] |
+//! | do that from another process | [`ClusterClient`] |
+//! | see what is wrong | [`Health`], [`ErrorKind`] |
+//! | test your program | [`TestCluster`] |
 //!
 //! # Example: a replicated counter
 //!
@@ -28,11 +30,11 @@
 //!
 //! | start with | if | examples |
 //! |---|---|---|
-//! | `Cluster` | the library shall place logs, and replace lost copies | `counter`, `ledger`, `http`, `jobs`, `embed`, `on_disk`, `heal` |
-//! | `node::Host`, with `HostConfig::repair` | you place logs and change their members | `hosts`, `shards`, `members`, `client`, `new_cluster` |
-//! | `node::Node::start` | you write a protocol | `protocol` |
+//! | [`Cluster`] | the library shall place logs, and replace lost copies | `counter`, `ledger`, `http`, `jobs`, `embed`, `on_disk`, `heal` |
+//! | [`Host`], with `HostConfig::repair` | you place logs and change their members | `hosts`, `shards`, `members`, `client`, `new_cluster` |
+//! | [`Node::start`] | you write a protocol | `protocol` |
 //!
-//! `Node::start` repairs nothing, and **a majority of empty directories founds a second cluster**.
+//! [`Node::start`] repairs nothing, and **a majority of empty directories founds a second cluster**.
 //! `docs/limits.md` lists what can lose data.
 //!
 //! # Crates
@@ -44,20 +46,27 @@
 //! | use Multi-Paxos | `paxos` | `paxos` | `quorate-paxos` |
 //! | use primary-backup replication without consensus | `primary_backup` | `primary-backup` | `quorate-primary-backup` |
 //! | choose how entries reach the other members | `replication` | `replication` | `quorate-replication` |
-//! | run logs in a program | `node` | `node` | `quorate-node` |
-//! | choose their protocols at run time, or let a `Cluster` place them | `node` | `policy` | `quorate-node` |
-//! | read the catalog of a cluster | `cluster` | `policy` | `quorate-cluster` |
+//! | run logs in a program | [`node`] | `node` | `quorate-node` |
+//! | choose their protocols at run time, or let a [`Cluster`] place them | [`node`] | `policy` | `quorate-node` |
+//! | read the catalog of a cluster | [`cluster`] | `policy` | `quorate-cluster` |
 //! | restore any moment, from S3 or a directory | `archive` | `archive` | `quorate-node` |
 //! | test your program under faults, from a seed | `simulation` | `simulation` | `quorate-node` |
-//! | serve its metrics to Prometheus | `node` | `metrics` | `quorate-node` |
-//! | use the journal and snapshots alone | `journal` | `node` | `quorate-journal` |
-//! | use the links between members alone | `transport` | `node` | `quorate-transport` |
+//! | serve its metrics to Prometheus | [`node`] | `metrics` | `quorate-node` |
+//! | use the journal and snapshots alone | [`journal`] | `node` | `quorate-journal` |
+//! | use the links between members alone | [`transport`] | `node` | `quorate-transport` |
 //! | use a key-value state machine | `kv` | `kv-store` | `quorate-kv` |
 //! | serve it to Redis clients | `kv::server` | `kv-server` | `quorate-kv` |
 //!
-//! `node` and `policy`, and with it all protocols, are enabled by default. Further names, such as
-//! [`core::StateMachine`], [`core::ErrorKind`], `node::Health` or `node::Watch`, are documented in these
-//! modules, and can also be imported from the root. This crate only re-exports the others, which can also be used directly.
+//! `node` and `policy`, and with it all protocols, are enabled by default. This crate only
+//! re-exports the others, which can also be used directly. What these pages do not show is
+//! internal, and may change in any release.
+#![cfg_attr(
+    not(feature = "policy"),
+    allow(
+        rustdoc::broken_intra_doc_links,
+        reason = "this page links to the default features"
+    )
+)]
 #![forbid(unsafe_code)]
 
 #[cfg(feature = "policy")]
@@ -84,41 +93,28 @@ pub use quorate_replication as replication;
 #[cfg(feature = "node")]
 pub use quorate_transport as transport;
 
-pub use quorate_core::{ApplyContext, NodeId, ReadLevel, TypedStateMachine};
-#[cfg(feature = "node")]
-pub use quorate_node::{Client, ClientError, ClusterClient, Queryable};
-#[cfg(feature = "policy")]
-pub use quorate_node::{Cluster, ClusterConfig, LogSpec, TestCluster};
-
-// These are promised like all others. They are only kept off the first page.
-#[doc(hidden)]
 pub use quorate_core::{
-    Change, ClusterId, DiskState, Durability, Encoding, EncodingError, ErrorKind,
-    MalformedSnapshot, Member, Policy, Position, ReadOptions, RequestError, Restorer, RoleKind,
-    SnapshotSource, StateMachine, Timestamp, decode_command, encode_command,
+    ApplyContext, Change, ClusterId, DiskState, Durability, Encoding, EncodingError, ErrorKind,
+    MalformedSnapshot, Member, NodeId, Policy, Position, ReadLevel, ReadOptions, RequestError,
+    Restorer, RoleKind, SnapshotSource, StateMachine, Timestamp, TypedStateMachine, decode_command,
+    encode_command,
 };
 #[cfg(feature = "node")]
-#[doc(hidden)]
 pub use quorate_node::{
-    Applied, ClientConfig, ClusterMachine, Feed, FeedCursor, FeedEntry, FeedError, Host,
-    HostConfig, HostError, LogConfig, Node, NodeConfig, OrderError, PortConfig, QueryView, Session,
-    SessionConfig, StopReason, Watch, serve_clients,
+    Applied, Client, ClientConfig, ClientError, ClusterClient, ClusterMachine, Feed, FeedCursor,
+    FeedEntry, FeedError, Host, HostConfig, HostError, LogConfig, Node, NodeConfig, OrderError,
+    PortConfig, QueryView, Queryable, Session, SessionConfig, StopReason, Watch, serve_clients,
 };
 #[cfg(feature = "policy")]
-#[doc(hidden)]
 pub use quorate_node::{
-    ClusterEnd, ClusterError, CopyHealth, CopyStanding, DiskMachine, Health, HostHealth,
-    LogContext, LogHealth, ReadCopies,
+    Cluster, ClusterConfig, ClusterEnd, ClusterError, CopyHealth, CopyStanding, DiskMachine,
+    Health, HostHealth, LogContext, LogHealth, LogSpec, ReadCopies, TestCluster,
 };
 #[cfg(feature = "paxos")]
-#[doc(hidden)]
 pub use quorate_paxos::{Paxos, PaxosConfig};
 #[cfg(feature = "primary-backup")]
-#[doc(hidden)]
 pub use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
 #[cfg(feature = "raft")]
-#[doc(hidden)]
 pub use quorate_raft::{Raft, RaftConfig};
 #[cfg(feature = "tls")]
-#[doc(hidden)]
 pub use quorate_transport::{ClientTls, TlsFiles};

@@ -115,7 +115,7 @@ pub use self::{
     faults::Fault,
     peer::{EndStatus, LinkStatus},
 };
-#[doc(hidden)]
+#[doc(no_inline)]
 pub use self::{
     events::TransportEvent as Event, faults::TrafficDirection as Direction,
     peer_verifier::PeerRefused as Denial, peer_verifier::PeerVerifier as Doorkeeper,

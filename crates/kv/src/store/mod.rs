@@ -34,7 +34,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 #[cfg(feature = "server")]
 pub(crate) use apply::parse_integer;
 pub use command::{Command, ExpireBase, ExpireCondition, Expiry, Raw, SetCondition};
-#[doc(hidden)]
+#[doc(no_inline)]
 pub use command::{ExpireBase as Since, ExpireCondition as OnlyExpiry, SetCondition as Only};
 use command::{first_key, stored_version};
 #[cfg(feature = "server")]
@@ -48,7 +48,7 @@ pub use ownership::{Copied, NOT_SERVED, Ownership, ShardCommand};
 #[cfg(feature = "server")]
 pub(crate) use pages::PAGE_BYTES;
 use replay::{Batches, replay_sets};
-#[doc(hidden)]
+#[doc(no_inline)]
 pub use reply::CommandError as Refusal;
 pub use reply::{CommandError, Reply};
 pub use slots::{Slots, slot_of};
