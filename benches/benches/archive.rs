@@ -3,17 +3,15 @@
 //! `cargo bench -p quorate-benches --features archive --bench archive`. The three hosts of a cluster share a runtime
 //! with two workers. Their directories and the archive are in `TMPDIR`.
 
-#[path = "tenant/load.rs"]
-mod load;
 mod tenant;
 
 use std::time::Duration;
 
+use quorate_fixtures::tenant::Tenant;
 use quorate_node::TestCluster;
 use quorate_node::archive::Archive;
 
-use self::load::{Result, rate, small, spec};
-use self::tenant::Tenant;
+use self::tenant::{Result, rate, small, spec};
 
 const ROUNDS: usize = 9;
 const TIME: Duration = Duration::from_secs(5);

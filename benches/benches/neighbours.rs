@@ -2,20 +2,18 @@
 //!
 //! Three hosts share one runtime with two workers. Their directories are in `TMPDIR`.
 
-#[path = "tenant/load.rs"]
-mod load;
 mod tenant;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use quorate_core::ReadLevel;
+use quorate_fixtures::tenant::{Command, Tenant};
 use quorate_node::{Cluster, TestCluster};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use self::load::{Result, rate, small, spec};
-use self::tenant::{Command, Tenant};
+use self::tenant::{Result, rate, small, spec};
 
 const SLOW: Duration = Duration::from_secs(3);
 const NEIGHBOURS: usize = 4;

@@ -1,14 +1,10 @@
 //! The heap of a host stays within its budget, whatever the sizes of the commands are.
 
-#[path = "../benches/tenant/mod.rs"]
-mod tenant;
-
 use peak_alloc::PeakAlloc;
 use quorate_core::ByteBudget;
+use quorate_fixtures::tenant::{Command, Tenant};
 use quorate_node::{LogSpec, TestCluster};
 use tokio::task::JoinSet;
-
-use self::tenant::{Command, Tenant};
 
 #[global_allocator]
 static HEAP: PeakAlloc = PeakAlloc;

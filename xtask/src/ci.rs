@@ -320,7 +320,7 @@ fn clusters(all: bool) -> Result<Vec<Step>> {
     steps.push(step("a log that changes its protocol", "xtask demo --switch").slow());
     steps.push(built("a mistake that is undone", "examples/undo", "").slow());
     steps.push(
-        script("an archive in S3", "crates/s3-test/run.sh")
+        script("an archive in S3", "crates/dev/s3-test/run.sh")
             .needs(&[needs::SEAWEED, needs::NAMESPACES])
             .slow(),
     );
@@ -338,7 +338,7 @@ fn page() -> Result<[Step; 4]> {
     let program = target()?.join("simulation/quorate-netsim");
     let mut test = script(
         "the page in a browser",
-        "crates/netsim/tests/browser/run.sh",
+        "benches/netsim/tests/browser/run.sh",
     );
     test.arguments.push(program.to_string_lossy().into_owned());
     let host = target()?.join("debug/examples/heal");

@@ -1,4 +1,4 @@
-//! Commands that start clusters of real processes: the program `quorate-lab`, whose source is in `crates/lab`.
+//! Commands that start clusters of real processes: the program `quorate-lab`, whose source is in `benches/lab`.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;

@@ -19,9 +19,12 @@ const SIMULATED: Names = &[
 ];
 #[rustfmt::skip]
 const RUNTIME: Names = &["quorate-cluster", "quorate-core", "quorate-handoff", "quorate-host", "quorate-journal", "quorate-transport"];
+#[rustfmt::skip]
+const NODE_ON_RAFT: Names = &["quorate-cluster", "quorate-core", "quorate-node", "quorate-raft", "quorate-transport"];
 /// Crates that nobody embeds.
 const TOOLS: Names = &[
     "quorate-benches",
+    "quorate-fixtures",
     "quorate-lab",
     "quorate-load",
     "quorate-netsim",
@@ -83,17 +86,9 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         ),
         // They use only what any other program has.
         "quorate-tutorial" | "quorate-sqlite" | "quorate-s3-test" => (&["quorate"], &[]),
-        // Its tests share files with those of the node.
-        "quorate-runtime-sim" => (
-            &["quorate"],
-            &[
-                "quorate-cluster",
-                "quorate-core",
-                "quorate-node",
-                "quorate-raft",
-                "quorate-transport",
-            ],
-        ),
+        "quorate-fixtures" => (&[], NODE_ON_RAFT),
+        // Its tests also start single nodes.
+        "quorate-runtime-sim" => (&["quorate"], NODE_ON_RAFT),
         "quorate" | "quorate-kv" | "quorate-benches" => return None,
         // Core, handoff, and every crate without a rule.
         _ => (&[], &[]),
@@ -119,10 +114,13 @@ fn wrong_arrows(package: &Package, inside: &[&str]) -> Vec<String> {
     };
     let asked = package.dependencies.iter().filter(|asked| {
         let name = asked.name.as_str();
-        let is_extra = asked.optional || asked.kind.as_deref() == Some("dev");
+        let is_dev = asked.kind.as_deref() == Some("dev");
+        let is_extra = asked.optional || is_dev;
         // A crate may ask for itself, to switch on its own features in tests.
-        let permitted =
-            name == package.name || normal.contains(&name) || is_extra && dev.contains(&name);
+        let permitted = name == package.name
+            || normal.contains(&name)
+            || is_extra && dev.contains(&name)
+            || is_dev && name == "quorate-fixtures";
         inside.contains(&name) && !permitted
     });
     let wrong = asked.map(|asked| format!("{} must not depend on {}", package.name, asked.name));

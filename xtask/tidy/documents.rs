@@ -73,7 +73,7 @@ fn known_names(workspace: &Workspace) -> Result<HashSet<String>> {
     for file in workspace.files_with("rs") {
         let text = workspace.read(file)?;
         known.extend(tests(&text).map(str::to_owned));
-        if file.starts_with("crates/sim/src") || file.starts_with("crates/shard-sim/src") {
+        if file.starts_with("crates/sim/src") || file.starts_with("crates/dev/shard-sim/src") {
             known.extend(strings(&text).map(str::to_owned));
         }
     }

@@ -1,52 +1,42 @@
-//! A tenant that can be a bad neighbour.
+//! The load of a busy tenant.
 
-use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use quorate_core::{ApplyContext, TypedStateMachine};
-use quorate_node::Queryable;
-use serde::{Deserialize, Serialize};
+use quorate_core::NodeId;
+use quorate_fixtures::tenant::{Command, Tenant};
+use quorate_node::{Client, LogSpec};
+use tokio::task::JoinSet;
 
-/// Its state stays small. `SAYS_SO` is its [`Queryable::MAY_BE_SLOW`].
-#[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Tenant<const SAYS_SO: bool> {
-    snapshot_takes: Duration,
+pub(crate) type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+/// Names the leader, so that the cluster moves none.
+pub(crate) fn spec() -> LogSpec {
+    LogSpec::default().hosts([1, 2, 3].map(NodeId))
 }
 
-#[derive(Clone, Serialize, Deserialize)]
-pub(crate) enum Command {
-    Write(String),
-    Sleep(Duration),
-    SlowSnapshots(Duration),
+pub(crate) fn small() -> Command {
+    Command::Write("x".repeat(256))
 }
 
-impl<const SAYS_SO: bool> Clone for Tenant<SAYS_SO> {
-    fn clone(&self) -> Self {
-        sleep(self.snapshot_takes);
-        Self { ..*self }
+/// Repeats a command from several tasks, and returns the commands a second.
+pub(crate) async fn rate<const SAYS_SO: bool>(
+    log: &Client<Tenant<SAYS_SO>>,
+    clients: usize,
+    command: Command,
+    time: Duration,
+) -> Result<f64> {
+    let began = Instant::now();
+    let mut tasks = JoinSet::new();
+    for (log, command) in vec![(log.clone(), command); clients] {
+        tasks.spawn(async move {
+            let mut count = 0.0;
+            while began.elapsed() < time {
+                log.execute(&command).await?;
+                count += 1.0;
+            }
+            Ok(count)
+        });
     }
-}
-
-impl<const SAYS_SO: bool> TypedStateMachine for Tenant<SAYS_SO> {
-    type Command = Command;
-    type Reply = ();
-
-    fn apply(&mut self, _: ApplyContext, command: Command) {
-        match command {
-            Command::Write(_) => {}
-            Command::Sleep(time) => sleep(time),
-            Command::SlowSnapshots(time) => self.snapshot_takes = time,
-        }
-    }
-}
-
-impl<const SAYS_SO: bool> Queryable for Tenant<SAYS_SO> {
-    type Query = Duration;
-    type Answer = ();
-
-    const MAY_BE_SLOW: bool = SAYS_SO;
-
-    fn query(&self, time: Duration) {
-        sleep(time);
-    }
+    let count: Result<f64> = tasks.join_all().await.into_iter().sum();
+    Ok(count? / began.elapsed().as_secs_f64())
 }

@@ -1,14 +1,12 @@
 //! Closed-loop and open-loop load against a test server.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-#[path = "../../../crates/transport/tests/ports.rs"]
-mod ports;
-
 use std::collections::BTreeSet;
 use std::sync::{Mutex, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use quorate_fixtures::ports::reserved_address;
 use quorate_load::testing::serve;
 use quorate_load::{
     Closed, End, Ending, Keys, Measured, Open, Opened, RequestOutcome, Resp, Session, Target,
@@ -219,7 +217,7 @@ fn what_was_refused_is_asked_again_and_what_is_unknown_is_not() {
 #[test]
 fn a_member_that_is_gone_is_left_for_another() {
     let mut target = server(Whims::default());
-    target.addresses.push(ports::reserved_address());
+    target.addresses.push(reserved_address());
     let workload = workload(Keys::Fresh, 0);
     // A plan connects to all its members first, so the second plan uses only one.
     let refused = brief(2, Duration::from_millis(100));

@@ -5,8 +5,6 @@
     reason = "a test that cannot go on has failed; modules share their parts"
 )]
 
-#[cfg(feature = "tls")]
-mod authority;
 mod common;
 mod credentials;
 mod direct;
@@ -15,7 +13,6 @@ mod hostile;
 mod introductions;
 mod lanes;
 mod links;
-mod ports;
 mod restarts;
 mod strangers;
 #[cfg(feature = "tls")]

@@ -1,8 +1,8 @@
 //! Members that crash, restart, overlap with their next run, move and leave.
 
 use crate::common::*;
-use crate::ports::reserved_address;
 use quorate_core::{Life, NodeId};
+use quorate_fixtures::ports::reserved_address;
 use quorate_transport::{Lane, SendError, Transport, TransportConfig, TransportEvent};
 
 #[tokio::test]

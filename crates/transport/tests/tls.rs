@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use crate::authority::Authority;
 use crate::common::*;
 use quorate_core::NodeId;
+use quorate_fixtures::authority::Authority;
 use quorate_transport::{
     ClientTls, HandshakeError, LinkError, Network, PeerTls, Port, ServerTls, TlsFiles, Transport,
     TransportConfig, client_config,

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use quorate_fixtures::ports::reserved_address;
 use tempfile::TempDir;
 
-use crate::ports::reserved_address;
 use crate::process::{Member, NEW, in_time, member, refused, wait_for};
 
 /// Processes of one cluster; killed when the test ends.

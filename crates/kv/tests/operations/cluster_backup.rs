@@ -4,10 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::thread;
 
+use quorate_fixtures::ports::reserved_address;
+
 use crate::backup::write_golden;
 use crate::cluster::Cluster;
 use crate::data_sets::{await_changes, fail, fill, path, proxy};
-use crate::ports::reserved_address;
 use crate::process::{Member, NEW, command, field, succeed, until};
 
 const ANY: [&str; 2] = ["--peer-addr", "127.0.0.1:0"];

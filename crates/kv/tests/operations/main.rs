@@ -2,8 +2,6 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-#[path = "../../../transport/tests/authority.rs"]
-mod authority;
 mod autopilot;
 mod backup;
 mod binary;
@@ -18,8 +16,6 @@ mod membership;
 mod memory;
 mod metrics;
 mod output;
-#[path = "../../../transport/tests/ports.rs"]
-mod ports;
 mod process;
 mod routing;
 mod shards;

@@ -8,6 +8,8 @@ use std::sync::mpsc;
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
+use quorate_fixtures::ports::reserved_address;
+
 use crate::cluster::Cluster;
 use crate::process::{LONG, Member, NEW, refused, wait_for};
 
@@ -320,7 +322,7 @@ fn subscribers_hear_of_changes_after_a_repair_of_the_running_server() {
 #[test]
 fn a_transaction_reads_after_a_state_was_rebuilt_without_a_snapshot() {
     let cluster = Cluster::new();
-    let metrics = crate::ports::reserved_address();
+    let metrics = reserved_address();
     let start = |id| {
         let address = if id == 3 { &metrics } else { "off" };
         start_logged(

@@ -1,8 +1,9 @@
 //! The limit for memory.
 
+use quorate_fixtures::ports::reserved_address;
+
 use crate::cluster::Cluster;
 use crate::metrics::get;
-use crate::ports::reserved_address;
 use crate::process::{Member, until};
 
 const OK: &str = "+OK\r\n";

@@ -5,7 +5,8 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use crate::authority::Authority;
+use quorate_fixtures::authority::Authority;
+
 use crate::cluster::Cluster;
 use crate::process::{Member, peers, until};
 

@@ -6,8 +6,9 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
+use quorate_fixtures::ports::reserved_address;
+
 use crate::metrics::get;
-use crate::ports::reserved_address;
 use crate::process::{ANY, LONG, Member, NEW, member, until};
 
 /// Starts a member whose two outputs are one full socket, as with a journald that has stalled.

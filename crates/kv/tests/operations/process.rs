@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::ports::reserved_address;
+use quorate_fixtures::ports::reserved_address;
 
 /// Time limit that only a failure reaches.
 pub(crate) const LONG: Duration = Duration::from_secs(60);

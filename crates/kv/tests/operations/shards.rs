@@ -5,12 +5,12 @@ use std::fmt::Write;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use quorate_fixtures::ports::reserved_address;
 use quorate_kv::store::slot_of;
 use redis::{Connection, FromRedisValue};
 
 use crate::cluster::Cluster;
 use crate::data_sets::fill;
-use crate::ports::reserved_address;
 use crate::process::{Member, set, start_three, succeed, until};
 
 pub(crate) type Row = BTreeMap<String, String>;

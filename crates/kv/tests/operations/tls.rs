@@ -6,11 +6,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use quorate_fixtures::authority::Authority;
 use quorate_transport::{TlsFiles, client_config};
 use rcgen::date_time_ymd;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
-use crate::authority::Authority;
 use crate::cluster::Cluster;
 use crate::process::{field, run, succeed, until};
 

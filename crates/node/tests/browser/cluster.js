@@ -7,7 +7,7 @@ const { once } = require("node:events");
 const fs = require("node:fs");
 const net = require("node:net");
 const os = require("node:os");
-const { checkWidths, fail, program, run } = require("../../../netsim/tests/browser/browser.js");
+const { checkWidths, fail, program, run } = require("../../../../benches/netsim/tests/browser/browser.js");
 
 const HTML = `<img src=x onerror="alert(1)"></script><b>&amp;`;
 const NAMES = ["orders", "payments", "sessions", "inventory", HTML, "w".repeat(128)];

@@ -3,4 +3,4 @@
 # the example `heal`, built with the feature `metrics`. DIRECTORY gets wide and narrow screenshots.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
-TEST="$here/cluster.js" exec "$here/../../../netsim/tests/browser/run.sh" "$@"
+TEST="$here/cluster.js" exec "$here/../../../../benches/netsim/tests/browser/run.sh" "$@"

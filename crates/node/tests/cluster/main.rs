@@ -29,9 +29,3 @@ mod together;
 mod typed;
 mod typed_state;
 mod wiped;
-
-use tempfile::TempDir;
-
-fn temp_dir() -> TempDir {
-    tempfile::tempdir().unwrap()
-}

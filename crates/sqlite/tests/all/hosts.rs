@@ -8,10 +8,9 @@ use std::time::{Duration, Instant};
 use std::{env, fs};
 
 use quorate::{Cluster, ClusterClient, ClusterConfig, ClusterError, LogSpec, NodeId};
+use quorate_fixtures::ports::reserved_address;
 use quorate_sqlite::{Database, Sqlite};
 use tempfile::TempDir;
-
-use crate::ports::free_address;
 
 /// Variable with the id, the directory and the addresses of a host, one in each line.
 const HOST: &str = "QUORATE_TEST_HOST";
@@ -108,7 +107,7 @@ pub(crate) struct Hosts {
 impl Hosts {
     /// Starts three hosts, and returns a client of their database.
     pub(crate) async fn with(policy: &str) -> (Self, Database) {
-        let addresses = [(); 4].map(|()| [free_address(), free_address()]);
+        let addresses = [(); 4].map(|()| [reserved_address(), reserved_address()]);
         let mut this = Self {
             running: BTreeMap::new(),
             addresses,

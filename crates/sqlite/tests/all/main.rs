@@ -11,8 +11,6 @@ mod damage;
 mod hosts;
 mod large;
 mod migrations;
-#[path = "../../../quorate/examples/heal/ports.rs"]
-mod ports;
 mod random;
 mod second_rules;
 mod simulated;

@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quorate_core::{ApplyContext, Encoding, TypedStateMachine};
+use quorate_fixtures::rows::Rows;
 use quorate_node::{ClusterConfig, Queryable, TestCluster};
 use serde::{Deserialize, Serialize};
 
-use super::rows::Rows;
 use super::{eventually, spec};
 
 #[tokio::test(flavor = "multi_thread")]

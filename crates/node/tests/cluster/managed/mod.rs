@@ -1,6 +1,6 @@
 //! Hosts of a `Cluster`, on real sockets and disks.
 //!
-//! A test that waits for seconds belongs in `crates/runtime-sim/tests/programs/managed`.
+//! A test that waits for seconds belongs in `crates/dev/runtime-sim/tests/programs/managed`.
 
 #[cfg(feature = "tls")]
 mod admission;
@@ -13,7 +13,6 @@ mod machines;
 mod moves;
 mod names;
 mod policies;
-mod rows;
 mod stops;
 mod watches;
 

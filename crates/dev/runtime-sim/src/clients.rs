@@ -1,0 +1,230 @@
+//! Writers, readers, feeds and watches of the main log. They also idle, cancel their calls, and
+//! leave them unpolled.
+
+use std::cell::{Cell, RefCell};
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use quorate::core::Rng;
+use quorate::simulation::elapsed;
+use quorate::{Applied, Client, Feed, FeedError, Position, ReadLevel};
+use quorate_runtime_sim::list::{Item, List};
+use tokio::time::{sleep, timeout};
+
+use crate::book::{Book, Progress, check_error};
+
+/// Longest time for which a client does nothing.
+pub(crate) const IDLE_MAX: Duration = Duration::from_secs(8);
+
+/// Chance of the callers of a run.
+pub(crate) struct Dice {
+    rng: RefCell<Rng>,
+    /// `true` once callers neither idle nor mistreat their calls, so that any delay is the cluster's.
+    pub(crate) is_calm: Cell<bool>,
+}
+
+impl Dice {
+    pub(crate) fn new(seed: u64) -> Rc<Self> {
+        Rc::new(Self {
+            rng: Rng::new(seed).into(),
+            is_calm: false.into(),
+        })
+    }
+
+    pub(crate) fn below(&self, bound: u64) -> u64 {
+        self.rng.borrow_mut().below(bound)
+    }
+
+    pub(crate) fn millis(&self, bound: u64) -> Duration {
+        Duration::from_millis(self.below(bound))
+    }
+
+    /// Awaits a call. Now and then it drops the call, or does not poll it for a while.
+    pub(crate) async fn mistreat<T>(&self, call: impl Future<Output = T>) -> Option<T> {
+        let mut call = pin!(call);
+        let treatment = self.below(16);
+        if treatment < 3 && !self.is_calm.get() {
+            if let Ok(done) = timeout(self.millis(20), &mut call).await {
+                return Some(done);
+            } else if treatment > 0 {
+                return None;
+            }
+            sleep(self.millis(IDLE_MAX.as_millis() as u64)).await;
+        }
+        Some(call.await)
+    }
+
+    async fn think(&self, millis: u64) {
+        let time = match self.below(60) {
+            0 if !self.is_calm.get() => IDLE_MAX,
+            1..20 => Duration::ZERO,
+            _ => self.millis(millis),
+        };
+        sleep(time).await;
+    }
+}
+
+/// The callers within one process.
+pub(crate) struct Callers {
+    pub(crate) name: String,
+    pub(crate) client: Client<List>,
+    pub(crate) book: Rc<Book>,
+    /// Commands have less than two to the power of this many bytes.
+    pub(crate) size_bits: u64,
+    pub(crate) dice: Rc<Dice>,
+}
+
+impl Callers {
+    pub(crate) async fn run(self) {
+        let tag = self.dice.below(2);
+        tokio::join!(
+            self.write(),
+            self.write(),
+            self.read(),
+            self.feed(),
+            self.watch(0),
+            self.watch(tag)
+        );
+    }
+
+    async fn write(&self) {
+        let progress = self.book.follow(format!("a writer of {}", self.name));
+        while !self.book.is_closed.get() {
+            // The log is quiet now and then, so that waits last and copies rest.
+            if elapsed().as_secs() % 16 >= 12 {
+                sleep(self.dice.millis(1000)).await;
+                continue;
+            }
+            let id = self.book.next_id();
+            let floor = self.book.latest();
+            let command = (id, "x".repeat(1 << self.dice.below(self.size_bits)));
+            if let Some(outcome) = self.dice.mistreat(self.client.execute(&command)).await {
+                if let Ok(applied) = &outcome {
+                    progress.length.set(applied.reply.length);
+                }
+                self.book.on_written(id, floor, outcome);
+            }
+            self.dice.think(1500).await;
+        }
+    }
+
+    async fn read(&self) {
+        let progress = self.book.follow(format!("the reader of {}", self.name));
+        loop {
+            let floor = self.book.latest();
+            let tag = self.dice.below(1000);
+            let read = async {
+                let options = match self.dice.below(2) {
+                    0 => ReadLevel::Local.after(Position(floor.index)),
+                    _ => ReadLevel::Linearizable.into(),
+                };
+                match self.dice.below(6) {
+                    0 => self.client.state(options).await.map(|state| {
+                        self.book.check_state(&state.reply);
+                        Applied {
+                            position: state.position,
+                            reply: (tag, state.reply.last()),
+                        }
+                    }),
+                    1..4 => self.client.read(options, &tag).await,
+                    _ => self.client.query(&tag).await,
+                }
+            };
+            match self.dice.mistreat(read).await {
+                Some(Ok(answer)) => {
+                    self.book
+                        .see_since(floor, &untagged(&answer, tag), "a read");
+                    progress.length.set(answer.reply.1.length);
+                }
+                Some(Err(error)) => check_error(&error),
+                None => {}
+            }
+            self.dice.think(1000).await;
+        }
+    }
+
+    async fn feed(&self) {
+        let progress = self.book.follow(format!("the feed of {}", self.name));
+        let mut feed = self.client.feed(Position(1));
+        loop {
+            let length = progress.length.get() + 1;
+            match self.dice.mistreat(feed.next()).await {
+                Some(Ok(entry)) => {
+                    let item = Item {
+                        length,
+                        id: entry.command.0,
+                        index: entry.position.0,
+                    };
+                    self.book.see(item, "a feed");
+                    progress.length.set(length);
+                }
+                Some(Err(FeedError::Dropped(_))) => self.skip(&mut feed, &progress).await,
+                None if self.dice.below(4) == 0 => {
+                    self.dice.think(1000).await;
+                    self.skip(&mut feed, &progress).await;
+                }
+                Some(Err(FeedError::Client(error))) => check_error(&error),
+                Some(Err(error)) => {
+                    panic!("faults cause only retryable errors: a feed got {error:?}")
+                }
+                None => {}
+            }
+            if self.dice.below(20) == 0 {
+                feed = self.client.resume_feed(feed.cursor());
+            }
+        }
+    }
+
+    async fn skip(&self, feed: &mut Feed<List>, progress: &Progress) {
+        if let Some(Ok(state)) = self.dice.mistreat(feed.skip_to_state()).await {
+            self.book.check_state(&state);
+            let before = progress.length.replace(state.items.len());
+            assert!(
+                before <= state.items.len(),
+                "a feed has each command once: it skips back"
+            );
+        }
+    }
+
+    async fn watch(&self, tag: u64) {
+        let progress = self.book.follow(format!("a watch of {}", self.name));
+        loop {
+            let floor = self.book.latest();
+            let mut watch = self.client.watch(&tag);
+            let mut last = None;
+            // At the end, a new watch must not hide one that hangs.
+            while self.dice.is_calm.get() || self.dice.below(30) > 0 {
+                match self.dice.mistreat(watch.next()).await {
+                    Some(Ok(answer)) => {
+                        let length = answer.reply.1.length;
+                        assert!(
+                            last < Some(length),
+                            "a watch only goes on: it has {answer:?} after {last:?}"
+                        );
+                        self.book
+                            .see_since(floor, &untagged(&answer, tag), "a watch");
+                        last = Some(length);
+                        progress.length.set(length);
+                    }
+                    Some(Err(error)) => check_error(&error),
+                    None if self.dice.below(2) == 0 => break,
+                    None => {}
+                }
+                self.dice.think(1000).await;
+            }
+        }
+    }
+}
+
+fn untagged(answer: &Applied<(u64, Item)>, tag: u64) -> Applied<Item> {
+    let (own, reply) = answer.reply;
+    assert!(
+        own == tag,
+        "a query gets its own answer: {tag} got {answer:?}"
+    );
+    Applied {
+        position: answer.position,
+        reply,
+    }
+}

@@ -1,0 +1,156 @@
+//! An object store in memory that is slow, fails, and lists in any order.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
+use quorate::archive::object_store::memory::InMemory;
+use quorate::archive::object_store::path::Path;
+use quorate::archive::object_store::{
+    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta,
+    ObjectStore, ObjectStoreExt, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+};
+use quorate::core::Rng;
+use quorate::simulation::elapsed;
+use tokio::time::sleep;
+
+#[derive(Clone, Debug)]
+pub struct FaultyStore {
+    /// The objects, without any fault.
+    pub inner: Arc<InMemory>,
+    faults: Arc<Mutex<Faults>>,
+}
+
+#[derive(Debug)]
+pub struct Faults {
+    rng: Rng,
+    /// End of the random faults.
+    until: Duration,
+    /// End of the outage, in which all requests fail.
+    pub down_until: Duration,
+    pub requests: u64,
+}
+
+impl FaultyStore {
+    pub fn new(seed: u64) -> Self {
+        let faults = Faults {
+            rng: Rng::new(seed),
+            until: Duration::ZERO,
+            down_until: Duration::ZERO,
+            requests: 0,
+        };
+        Self {
+            inner: Arc::default(),
+            faults: Arc::new(faults.into()),
+        }
+    }
+
+    pub fn faults(&self) -> MutexGuard<'_, Faults> {
+        self.faults.lock().expect("no holder panics")
+    }
+
+    pub fn fail_until(&self, end: Duration) {
+        self.faults().until = end;
+    }
+
+    /// One way of a request. A failure of the way back leaves the outcome unknown.
+    async fn travel(&self) -> Result<()> {
+        let (millis, fails) = {
+            let mut faults = self.faults();
+            let fault = (elapsed() < faults.until).then(|| faults.rng.below(100));
+            if fault == Some(0) {
+                faults.down_until = elapsed() + Duration::from_millis(faults.rng.below(6000));
+            }
+            let slowest = if matches!(fault, Some(1..5)) {
+                4000
+            } else {
+                20
+            };
+            (
+                faults.rng.below(slowest),
+                matches!(fault, Some(4..10)) || elapsed() < faults.down_until,
+            )
+        };
+        sleep(Duration::from_millis(millis)).await;
+        if fails {
+            return Err(Error::Generic {
+                store: "simulated",
+                source: "no answer".into(),
+            });
+        }
+        Ok(())
+    }
+
+    async fn request<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        self.faults().requests += 1;
+        self.travel().await?;
+        let outcome = work.await;
+        self.travel().await.and(outcome)
+    }
+}
+
+#[async_trait]
+impl ObjectStore for FaultyStore {
+    async fn put_opts(
+        &self,
+        path: &Path,
+        payload: PutPayload,
+        options: PutOptions,
+    ) -> Result<PutResult> {
+        self.request(self.inner.put_opts(path, payload, options))
+            .await
+    }
+
+    async fn put_multipart_opts(
+        &self,
+        _: &Path,
+        _: PutMultipartOptions,
+    ) -> Result<Box<dyn MultipartUpload>> {
+        panic!("an archive leaves no unfinished uploads behind")
+    }
+
+    async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
+        self.request(self.inner.get_opts(path, options)).await
+    }
+
+    fn delete_stream(
+        &self,
+        paths: BoxStream<'static, Result<Path>>,
+    ) -> BoxStream<'static, Result<Path>> {
+        let this = self.clone();
+        let delete = move |path| {
+            let this = this.clone();
+            async move { this.request(this.inner.delete(&path)).await.map(|()| path) }
+        };
+        paths.and_then(delete).boxed()
+    }
+
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        let this = self.clone();
+        let prefix = prefix.cloned();
+        let listing = async move {
+            let list = async { this.inner.list(prefix.as_ref()).try_collect().await };
+            let mut all: Vec<_> = this.request(list).await?;
+            all.sort_by_cached_key(|_| this.faults().rng.next());
+            Ok::<_, Error>(stream::iter(all).map(Ok))
+        };
+        stream::once(listing).try_flatten().boxed()
+    }
+
+    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
+        self.request(self.inner.list_with_delimiter(prefix)).await
+    }
+
+    async fn copy_opts(&self, _: &Path, _: &Path, _: CopyOptions) -> Result<()> {
+        panic!("objects keep their names")
+    }
+}
+
+impl fmt::Display for FaultyStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a faulty store")
+    }
+}

@@ -1,0 +1,242 @@
+//! Restores into a running cluster.
+
+use quorate::archive::{Moment, Restore};
+use quorate::simulation::{elapsed, simulate};
+use quorate::{LogSpec, NodeId, ReadCopies};
+use quorate_runtime_sim::list::List;
+use tokio::task::spawn_local;
+use tokio::time::sleep;
+
+use super::{SECOND, archive_in, assert_fails, create, ids, ids_at, lose_all, start, write};
+
+#[test]
+fn undo_of_an_archived_log_can_be_undone() {
+    simulate(0..1, |world| {
+        start(world, 1, "raft");
+        world.on(1, async |cluster| {
+            let archive = cluster.archive().await?;
+            let undo = async |moment| {
+                cluster
+                    .restore_from(&archive, Restore::log("a").at(moment).replacing())
+                    .await
+            };
+            let bad = write(&cluster, "a", 1..=2).await?;
+            let last = write(&cluster, "a", [3]).await?;
+            undo(Moment::Index(bad.prev())).await?;
+            let between = write(&cluster, "a", [4]).await?;
+            assert_eq!(ids(&cluster, "a").await?, [1, 4]);
+            undo(Moment::Index(last)).await?;
+            assert_eq!(ids(&cluster, "a").await?, [1, 2, 3]);
+
+            let commands = archive
+                .commands("a", Moment::Index(bad.prev()), Moment::Latest)
+                .await?;
+            assert_eq!(commands.len(), 4);
+            assert_eq!(ids_at(&archive, "a", Moment::Index(between)).await?, [1, 4]);
+            assert_eq!(
+                ids_at(&archive, "a", Moment::Time(commands[2].time.unwrap())).await?,
+                [1, 2, 3]
+            );
+            assert_eq!(
+                ids_at(&archive, "a", Moment::Time(commands[3].time.unwrap())).await?,
+                [1, 4]
+            );
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn archived_log_that_replaces_a_busy_one_repeats_no_index() {
+    simulate(0..3, |world| {
+        start(world, 3, "paxos");
+        world.on(1, async |cluster| {
+            let first = write(&cluster, "a", [1]).await?;
+            let former = cluster.log::<List>("a").await?;
+            let writer = spawn_local(async move {
+                let mut last = first;
+                while let Ok(applied) = former.execute(&(2, String::new())).await {
+                    last = applied.position;
+                    sleep(SECOND / 50).await;
+                }
+                last
+            });
+            let archive = cluster.archive().await?;
+            cluster
+                .restore_from(
+                    &archive,
+                    Restore::log("a").at(Moment::Index(first)).replacing(),
+                )
+                .await?;
+            let last = writer.await?;
+            assert!(write(&cluster, "a", [3]).await? > last.plus(1 << 35));
+            assert_eq!(ids(&cluster, "a").await?, [1, 3]);
+            sleep(SECOND).await;
+            ids_at(&archive, "a", Moment::Index(last)).await?;
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn dropped_log_comes_back_from_the_archive_with_its_last_write() {
+    simulate(0..6, |world| {
+        start(world, 3, "raft");
+        world.on(2, async |cluster| {
+            let last = write(&cluster, "a", 1..=3).await?;
+            cluster.drop("a").await?;
+            let archive = cluster.archive().await?;
+            cluster.restore_from(&archive, Restore::log("a")).await?;
+            assert_eq!(ids(&cluster, "a").await?, [1, 2, 3]);
+            assert!(write(&cluster, "a", [4]).await? > last.plus(1 << 35));
+
+            create(&cluster, "b", "raft").await?;
+            let other = Restore::log("a").named("b");
+            assert_fails(
+                cluster.restore_from(&archive, other.clone()).await,
+                "exists",
+            );
+            assert_fails(
+                cluster
+                    .restore_from(&archive, other.clone().replacing())
+                    .await,
+                "replacing_another_log",
+            );
+            cluster
+                .restore_from(&archive, other.replacing_another_log())
+                .await?;
+            assert_eq!(ids(&cluster, "b").await?, [1, 2, 3, 4]);
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn new_cluster_gets_all_archived_logs_with_their_goals() {
+    simulate(0..3, |world| {
+        let store = start(world, 3, "raft");
+        let (before, archive) = world.on(1, async |cluster| {
+            cluster.set_policy("a", "paxos/pull".parse()?).await?;
+            let spec = LogSpec::default().hosts([3, 2].map(NodeId));
+            cluster
+                .create::<List>(
+                    "pinned",
+                    spec.read_copies(ReadCopies::default().anywhere(1)),
+                )
+                .await?;
+            create(&cluster, "memory", "raft/push/quorum/linearizable/memory").await?;
+            create(&cluster, "dropped", "raft").await?;
+            cluster.drop("dropped").await?;
+            cluster.until_settled().await?;
+            sleep(2 * SECOND).await;
+            // No inventory may have this one yet.
+            create(&cluster, "taken", "raft").await?;
+            write(&cluster, "a", [1]).await?;
+            write(&cluster, "taken", [2]).await?;
+            tokio::try_join!(cluster.until_archived("a"), cluster.until_archived("taken"))?;
+            Ok((cluster.catalog(), cluster.archive().await?))
+        });
+        lose_all(world, 3);
+        world.on(2, async move |cluster| {
+            create(&cluster, "taken", "raft").await?;
+            let both = archive_in(&store);
+            assert_fails(
+                cluster.restore_all(&both).await,
+                r#"1 of 4 logs have failed: "taken""#,
+            );
+            create(&cluster, "a", "raft").await?;
+            write(&cluster, "a", [3]).await?;
+            cluster.drop("taken").await?;
+            assert_eq!(cluster.restore_all(&both).await?.len(), 4);
+            assert_eq!(ids(&cluster, "a").await?, [1, 3]);
+            assert_eq!(ids(&cluster, "taken").await?, [2]);
+
+            cluster.until_settled().await?;
+            let after = cluster.catalog();
+            for (_, old) in before.all_logs() {
+                let new = after.find(&old.name).unwrap().1;
+                assert_eq!(
+                    (new.policy, &new.hosts, &new.readers),
+                    (old.policy, &old.hosts, &old.readers)
+                );
+                assert_eq!(
+                    (new.is_pinned, new.has_default_copies),
+                    (old.is_pinned, old.has_default_copies)
+                );
+            }
+            assert_fails(cluster.restore_all_replacing(&both).await, "of_cluster");
+            cluster.restore_all_replacing(&archive).await?;
+            assert_eq!(ids(&cluster, "a").await?, [1]);
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn index_of_two_archived_logs_with_one_name_needs_its_time() {
+    simulate(0..1, |world| {
+        let archive = archive_in(&start(world, 1, "raft"));
+        world.on(1, async move |cluster| {
+            write(&cluster, "a", 1..=3).await?;
+            cluster.drop("a").await?;
+            create(&cluster, "a", "raft").await?;
+            write(&cluster, "a", 4..=9).await?;
+            cluster.until_archived("a").await?;
+            let all = archive.commands("a", "0".parse()?, Moment::Latest).await?;
+            assert_fails(
+                ids_at(&archive, "a", Moment::Index(all[1].position)).await,
+                "several logs",
+            );
+            assert_eq!(
+                ids_at(&archive, "a", Moment::before(&all[2])).await?,
+                [1, 2]
+            );
+            assert_eq!(ids_at(&archive, "a", Moment::before(&all[4])).await?, [4]);
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn log_that_was_dropped_while_its_archive_was_behind_has_no_latest_state() {
+    simulate(0..1, |world| {
+        let store = start(world, 1, "raft");
+        world.on(1, async move |cluster| {
+            cluster.until_archived("a").await?;
+            store.faults().down_until = elapsed() + 7 * SECOND;
+            write(&cluster, "a", [1]).await?;
+            Ok(cluster.drop("a").await?)
+        });
+        world.crash(1);
+        world.wait(3 * SECOND);
+        world.heal();
+        world.on(1, async |cluster| {
+            let archive = cluster.archive().await?;
+            assert_fails(
+                cluster.restore_from(&archive, Restore::log("a")).await,
+                "its last writes",
+            );
+            Ok(())
+        });
+    });
+}
