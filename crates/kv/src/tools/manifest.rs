@@ -1,4 +1,4 @@
-//! Table of contents of the backup of a whole cluster. `docs/journal.md` describes its text.
+//! Table of contents of the backup of a whole cluster. `crates/journal/FORMAT.md` describes its text.
 
 use std::collections::BTreeMap;
 use std::fmt;
