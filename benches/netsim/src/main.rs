@@ -36,7 +36,7 @@ enum Command {
     /// Compares all policies on simulated networks, and prints a page in Markdown
     #[cfg(feature = "program")]
     Networks {
-        /// Conditions to measure [default: all]
+        /// Conditions to show in detail [default: a summary of all]
         #[arg(value_name = "CONDITION", value_parser = Condition::named)]
         conditions: Vec<Condition>,
         /// Also write the chart of a growing cluster to this SVG file

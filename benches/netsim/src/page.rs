@@ -23,14 +23,16 @@ runs vary too much to tell. In `partition`, the winner is the protocol that serv
 
 Each figure is the median of five runs with different seeds. A
 [ratio](../performance.md#ratios-and-verdicts) compares a policy with the default, `raft/push`, and
-is followed by its 95 % confidence interval.";
+is followed by its 95 % confidence interval. To see every policy under a condition, name that
+condition: `cargo xtask networks narrow5`.";
 
 const REAL: &str = "\
 ## Simulated and real
 
 This table checks the model against real `quorate-kv` processes. Both ratios compare the requests a
 second of a policy with those of `raft/push`. *Deviation* says how far the simulated ratio is from
-the real one. The last three columns give the simulated figure first, and then the real one.";
+the real one. The last three columns give the simulated figure first, and then the real one.
+Requests a second are given for the baseline.";
 
 const REAL_METHOD: &str = "\
 `cargo xtask compare --networks` measures the real servers, and writes a file with a line for each
@@ -101,7 +103,10 @@ the leader dies, unless the condition names another failure.
   to an operator. The model's operator acts at the same moment, by force.
 - A seed decides timeouts, losses and the shares of a link. All policies get the same five seeds,
   and a ratio compares runs with the same seed.
+- The *outage* is the longest time without an answer after the failure. Election timeouts are
+  random, so a difference of 200 ms means little.";
 
+const COLUMNS: &str = "\
 The tables below have these columns:
 
 | column | meaning |
@@ -111,10 +116,12 @@ The tables below have these columns:
 | lag | entries that the last follower lacks at the end of the measurement |
 | rejected | requests that had no effect, warm-up included. Their clients try again after 20 ms |
 | unknown | requests that timed out, warm-up included, with the worst seed |
-| outage | longest time without an answer after the failure. Election timeouts are random, so a difference of 200 ms means little |
 | lost | acknowledged writes that the next leader does not have, with the worst seed |";
 
-/// Measures all policies under the conditions, and returns the page. With `sizes`, it shows how a cluster grows.
+/// Measures all policies under the conditions, and returns the page.
+///
+/// With `sizes`, it is the page of the manual, which shows how a cluster grows. Without, it has a
+/// table for each condition instead.
 pub(crate) fn page(conditions: &[Condition], sizes: &[Size], seeds: usize) -> String {
     let header = "condition|network and load|best protocol|best mode|simplest of the best|\
                   its requests/s|ratio to `raft/push`";
@@ -137,7 +144,11 @@ pub(crate) fn page(conditions: &[Condition], sizes: &[Size], seeds: usize) -> St
     parts.extend((!sizes.is_empty()).then(|| more_hosts(sizes)));
     parts.extend([REAL.to_owned(), beside_real.markdown()]);
     parts.extend([REAL_METHOD, METHOD].map(str::to_owned));
-    [parts, tables].concat().join("\n\n")
+    if sizes.is_empty() {
+        parts.push(COLUMNS.to_owned());
+        parts.extend(tables);
+    }
+    parts.join("\n\n")
 }
 
 /// Returns the section about a growing cluster.
@@ -203,7 +214,7 @@ fn summary(condition: &Condition, rows: &[Row]) -> Vec<String> {
     let protocols = Protocol::ALL.map(|one| rows_with(one.name(), &|it| it.protocol == one));
     let modes = ReplicationMode::ALL.map(|one| rows_with(one.name(), &|it| it.strategy == one));
     let Condition { name, about, .. } = *condition;
-    let mut cells = vec![format!("[{name}](#{name})"), about.to_owned()];
+    let mut cells = vec![format!("`{name}`"), about.to_owned()];
     cells.extend([list(&protocols), list(&modes)]);
     if !is_partition {
         // The highest of several equal figures would make a tie look like a win.

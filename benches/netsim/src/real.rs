@@ -61,8 +61,13 @@ pub(crate) fn add_rows(table: &mut Table, condition: &Condition, rows: &[Row]) {
             millis if millis >= OUTAGE_MAX.as_secs_f64() * 1e3 => format!("over {millis:.0}"),
             millis => format!("{millis:.0}"),
         };
+        // A ratio compares runs in pairs, so it need not be the quotient of two medians.
+        let rates = match place {
+            0 => format!("{} / {}", short(rate(row)), short(middle(Column::Rate))),
+            _ => String::new(),
+        };
         let pairs = [
-            format!("{} / {}", short(rate(row)), short(middle(Column::Rate))),
+            rates,
             format!(
                 "{} / {}",
                 millis(row, |run| run.p99),
