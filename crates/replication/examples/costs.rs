@@ -1,5 +1,4 @@
-//! Measures the cost of a commit in each replication mode: frames, bytes and round trips. It prints the table in
-//! `docs/internals/replication.md`.
+//! Measures the cost of a commit in each replication mode: frames, bytes and round trips.
 //!
 //! `cargo run -p quorate-replication --example costs`
 #![allow(unreachable_pub)] // Modules that the tests share.

@@ -32,7 +32,7 @@ fn a_backup_of_a_running_member_starts_a_new_cluster(protocol: &str, number: u8)
     assert_eq!(
         fs::read(&file).unwrap()[32..40],
         named,
-        "as docs/journal.md says"
+        "as crates/journal/FORMAT.md says"
     );
     let indexed = member.ask("SET a 2\nQUORATE INDEX\nSET a 3\n");
     let until = indexed
