@@ -139,10 +139,11 @@ fn is_ci() -> bool {
     std::env::var_os("CI").is_some_and(|ci| ci == "true")
 }
 
-/// Checks of the code and all tests. One of the tests checks the rules of `cargo xtask tidy`.
+/// Checks of the code and all tests.
 fn checks(seed: u32, all: bool) -> Vec<Step> {
     // Of the examples, those that run below. Clippy checks the others, and `counter` runs as a doctest.
-    const EXAMPLES: &str = "build --workspace --example embed --example undo --example mutants --bin quorate-shard-sim";
+    const EXAMPLES: &str = "build --workspace --example embed --example undo --example mutants \
+        --example tidy --bin quorate-shard-sim";
     // From the tests' build, because an optimised one would take longer than these seeds.
     const SHARDS: &str = "quorate-shard-sim";
     const PS: &str = "test --workspace --bins ps_follows -- --ignored";
@@ -171,6 +172,7 @@ fn checks(seed: u32, all: bool) -> Vec<Step> {
         step("format", "fmt --all --check").needs(&[needs::RUSTFMT]),
         step("clippy", &format!("{CLIPPY} {deny}")).needs(&[needs::CLIPPY]),
         tests,
+        step("long tests", "xtask long-tests"),
         // In the workspace, other packages turn its features on.
         step("the node without features", "check --package quorate-node"),
         step("long simulated tests", &long),
@@ -182,6 +184,7 @@ fn checks(seed: u32, all: bool) -> Vec<Step> {
             .needs(&[needs::PACKAGING])
             .slow(),
         step("examples", EXAMPLES),
+        built("tidy", "examples/tidy", ""),
         built("example embed", "examples/embed", ""),
         built("simulation of shards", SHARDS, &fixed),
         built("simulation of shards, fresh", SHARDS, &fresh).fresh(),

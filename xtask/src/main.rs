@@ -6,6 +6,7 @@
 mod ci;
 #[cfg(unix)]
 mod lab;
+mod long_tests;
 #[cfg(unix)]
 mod needs;
 #[cfg_attr(windows, path = "process_windows.rs")]
@@ -24,26 +25,27 @@ Commands of the Quorate workspace
 Usage: cargo xtask <COMMAND>
 
 Commands:
-  play      Opens a local page on which Raft, Multi-Paxos and primary-backup run side by side, with faults by a click
-  demo      Starts a cluster of real processes, puts it under load, strikes it with faults, and checks that it kept its promises
-  compare   Puts servers under the same seeded load, one after the other and again, strikes them with the same faults, and writes one page about it
-  soak      Keeps a cluster of real processes under load while members are wiped, added, removed and made leaders
-  overload  Asks three times as much of a cluster of real processes as it can do, and shows how it fares before, meanwhile and after
-  cluster   Starts and stops a cluster that stays up, and does to its members what can happen to them
-  upgrade   Updates a cluster under load from each earlier version to this one, member by member, and back
-  ci        Run the checks that each change needs, step by step; with `--all` also the slow ones
-  cross     Check that the workspace compiles for macOS, Windows, WebAssembly and bare metal
-  wine      Run the tests of journal and node as Windows programs under Wine; arguments select others
-  tidy      Check the repository's own shape
-  loom      Run loom's exhaustive checks of quorate-handoff
-  counts    Count the instructions and allocations of a commit, and fail if they have grown
-  semver    Check that the libraries still offer all that the last release did
-  sim       Run replicated logs in the simulator, seed by seed, or one seed again: `cargo xtask sim --help`
-  explore   Walk through every order in which few things can happen: `cargo xtask explore --help`
-  networks  Compare all policies on simulated networks: narrow, far, lossy, partitioned
-  advise    Simulate your network and load, and name the best policy and the place of the leader: `cargo xtask advise --help`
-  mutants   Put known bugs back and see the simulator find them: `cargo xtask mutants --help`
-  help      Print this message or the help of the given subcommand(s)
+  play        Opens a local page on which Raft, Multi-Paxos and primary-backup run side by side, with faults by a click
+  demo        Starts a cluster of real processes, puts it under load, strikes it with faults, and checks that it kept its promises
+  compare     Puts servers under the same seeded load, one after the other and again, strikes them with the same faults, and writes one page about it
+  soak        Keeps a cluster of real processes under load while members are wiped, added, removed and made leaders
+  overload    Asks three times as much of a cluster of real processes as it can do, and shows how it fares before, meanwhile and after
+  cluster     Starts and stops a cluster that stays up, and does to its members what can happen to them
+  upgrade     Updates a cluster under load from each earlier version to this one, member by member, and back
+  ci          Run the checks that each change needs, step by step; with `--all` also the slow ones
+  long-tests  Run the long tests, most of them on real processes; a word selects them by name or file
+  cross       Check that the workspace compiles for macOS, Windows, WebAssembly and bare metal
+  wine        Run the tests of journal and node as Windows programs under Wine; arguments select others
+  tidy        Check the repository's own shape
+  loom        Run loom's exhaustive checks of quorate-handoff
+  counts      Count the instructions and allocations of a commit, and fail if they have grown
+  semver      Check that the libraries still offer all that the last release did
+  sim         Run replicated logs in the simulator, seed by seed, or one seed again: `cargo xtask sim --help`
+  explore     Walk through every order in which few things can happen: `cargo xtask explore --help`
+  networks    Compare all policies on simulated networks: narrow, far, lossy, partitioned
+  advise      Simulate your network and load, and name the best policy and the place of the leader: `cargo xtask advise --help`
+  mutants     Put known bugs back and see the simulator find them: `cargo xtask mutants --help`
+  help        Print this message or the help of the given subcommand(s)
 ";
 /// A copy of the lab's text, so that nobody waits for its build. A test of the lab compares the two.
 const DEMO_HELP: &str = include_str!("demo_help.txt");
@@ -93,7 +95,9 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
         "soak" | "compare" | "overload" if !cfg!(target_os = "linux") => {
             anyhow::bail!("`{verb}` runs only on Linux")
         }
-        "demo" | "cluster" | "ci" | "cross" | "wine" | "tidy" | "upgrade" if cfg!(windows) => {
+        "demo" | "cluster" | "ci" | "cross" | "wine" | "tidy" | "upgrade" | "long-tests"
+            if cfg!(windows) =>
+        {
             anyhow::bail!("`{verb}` does not run on Windows")
         }
         "demo" if arguments == ["--heal"] => run::run(&format!("{LIBRARY_DEMO} heal"))?,
@@ -108,6 +112,7 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
         }
         // This profile optimises the protocols enough to watch them, and builds sooner.
         "play" => run::netsim(&["--profile=simulation", "--features=play"], words)?,
+        "long-tests" => return long_tests(arguments),
         "mutants" => run::mutants(arguments)?,
         "wine"
             if arguments
@@ -131,20 +136,19 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
         "upgrade" => run::run(UPGRADE_LIBRARY)? && run::run(UPGRADE)?,
         "counts" => run::run(COUNTS)?,
         "semver" => run::semver()?,
-        flag if flag.starts_with('-') => {
-            return Ok(refuse(
-                &format!("unexpected argument '{flag}' found"),
-                "<COMMAND>",
-            ));
-        }
-        _ => {
-            return Ok(refuse(
-                &format!("unrecognized subcommand '{verb}'"),
-                "<COMMAND>",
-            ));
-        }
+        _ => return Ok(refuse_verb(&verb)),
     };
     Ok(u8::from(!succeeds))
+}
+
+/// Carries out `long-tests`, which takes at most a filter, and returns the exit code.
+fn long_tests(arguments: &[OsString]) -> Result<u8> {
+    let filter = arguments.last().map(|word| word.to_string_lossy());
+    let filter = filter.unwrap_or_default();
+    if arguments.len() > 1 || filter.starts_with('-') {
+        return Ok(explain("long-tests", &filter));
+    }
+    Ok(u8::from(!long_tests::run(&filter)?))
 }
 
 /// Answers `--help` or an unknown argument of a command that this program carries out itself, and returns the exit code.
@@ -157,6 +161,16 @@ fn explain(verb: &str, word: &str) -> u8 {
     let about = about.unwrap_or_default().trim();
     println!("{about}\n\nUsage: cargo xtask {verb}\n{OPTIONS}");
     0
+}
+
+/// Reports a first word that is no command, and returns the exit code.
+fn refuse_verb(word: &str) -> u8 {
+    let error = if word.starts_with('-') {
+        format!("unexpected argument '{word}' found")
+    } else {
+        format!("unrecognized subcommand '{word}'")
+    };
+    refuse(&error, "<COMMAND>")
 }
 
 /// Reports a wrong command line and returns the exit code.

@@ -1,4 +1,4 @@
-//! `cargo xtask tidy`: the repository's own rules. The test below checks them, too.
+//! `cargo xtask tidy`: the repository's own rules. A test checks those that need no network.
 
 #![allow(clippy::unnecessary_wraps, reason = "all rules have one type")]
 
@@ -20,7 +20,7 @@ use self::workspace::Workspace;
 type Rule = (&'static str, fn(&Workspace) -> Result<Vec<String>>);
 
 #[rustfmt::skip]
-const RULES: [Rule; 15] = [
+const RULES: [Rule; 14] = [
     ("the arrows between crates point where the architecture says", crates::check_arrows),
     ("folders import in one direction", folders::check_directions),
     ("no two folders of a crate differ only by a plural", folders::check_plurals),
@@ -28,7 +28,6 @@ const RULES: [Rule; 15] = [
     ("every crate has a front page with a code example", crates::check_examples),
     ("functions have at most 70 lines", source::check_sizes),
     ("no package needs a later Rust than the README says", crates::check_rust_versions),
-    ("every dependency has a licence that is allowed", crates::check_licences),
     ("no word stands in a file that must not", source::check_words),
     ("the libraries name no flag of the server", messages::check_flags),
     ("every relative link in the documentation leads somewhere", documents::check_links),
@@ -38,12 +37,18 @@ const RULES: [Rule; 15] = [
     ("no file below a target folder is under version control", source::check_built),
 ];
 
+/// The rule that is only about dependencies, which cargo may have to download.
+const LICENCES: Rule = (
+    "every dependency has a licence that is allowed",
+    crates::check_licences,
+);
+
 /// Checks all rules and prints the violations.
 fn main() -> Result<ExitCode> {
     let colours = stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let workspace = Workspace::load()?;
     let mut code = ExitCode::SUCCESS;
-    for (name, check) in RULES {
+    for (name, check) in RULES.into_iter().chain([LICENCES]) {
         let broken = check(&workspace)?;
         let (mark, colour) = if broken.is_empty() {
             ("✓", "32")
@@ -65,7 +70,7 @@ fn main() -> Result<ExitCode> {
 
 #[test]
 fn the_repository_keeps_every_rule() -> Result<()> {
-    let workspace = Workspace::load()?;
+    let workspace = Workspace::load_members()?;
     for (name, check) in RULES {
         let broken = check(&workspace)?;
         assert!(broken.is_empty(), "{name}:\n{}", broken.join("\n"));

@@ -54,13 +54,24 @@ struct Metadata {
 }
 
 impl Workspace {
-    /// Reads the metadata and lists the files.
+    /// Reads the metadata and lists the files. Cargo downloads the dependencies of all systems.
     pub(crate) fn load() -> Result<Self> {
+        Self::load_with(&[])
+    }
+
+    /// Does the same without a network, and leaves `foreign` empty.
+    #[cfg(test)]
+    pub(crate) fn load_members() -> Result<Self> {
+        Self::load_with(&["--no-deps", "--offline"])
+    }
+
+    fn load_with(flags: &[&str]) -> Result<Self> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let output = Command::new(cargo)
             .current_dir(&root)
             .args(["metadata", "--format-version", "1", "--locked"])
+            .args(flags)
             .output()
             .context("cannot start cargo metadata")?;
         if !output.status.success() {

@@ -142,6 +142,7 @@ fn run_open(target: Resp, clients: usize, length: Duration, workload: &Workload)
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_server_that_stands_still_keeps_all_waiting_that_were_meant_to_start_meanwhile() {
     let stall = Some((Duration::from_millis(300), Duration::from_millis(900)));
     let whims = Whims {

@@ -69,6 +69,7 @@ fn prefixes(pieces: usize) -> impl Iterator<Item = Vec<bool>> {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn w1_a_segment_that_a_killed_process_left_is_durable_before_records_in_it_are_acknowledged() {
     for n in 1.. {
         let Some((killed, history)) = run_until(n, DiskFault::Crash, Durability::Fsync) else {
@@ -123,6 +124,7 @@ fn w1_a_beginning_that_a_killed_process_left_unsynced_removes_no_segments() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn w1_what_was_cut_never_comes_back_under_what_replaced_it() {
     for n in (1..).step_by(3) {
         let Some((disk, mut history)) = run_until(n, DiskFault::Crash, Durability::Fsync) else {
@@ -239,6 +241,7 @@ fn w5_the_script_acknowledges_only_what_is_found_again_whichever_call_fails() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn w6_recovery_that_crashes_at_any_call_leaves_what_recovery_needs() {
     for crash in (1..).step_by(4) {
         let Some((disk, history)) = run_until(crash, DiskFault::Crash, Durability::Fsync) else {

@@ -183,6 +183,7 @@ fn c2_what_was_not_acknowledged_is_cut_and_reported() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn w3_every_truncation_gives_identical_records_or_a_refusal() {
     let disk = written(3, 20);
     let first = segments(&disk)[0].clone();

@@ -119,6 +119,7 @@ fn copy_of(disk: &MemDisk) -> tempfile::TempDir {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn w1_portable_calls_keep_acknowledged_records_after_a_crash_or_power_loss_at_any_call() {
     for n in 1.. {
         let dir = tempfile::tempdir().unwrap();

@@ -401,11 +401,13 @@ macro_rules! on_every_log {
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[ignore = "long: `cargo xtask long-tests` runs it"]
             async fn a_leader_that_is_cut_off_does_not_say_what_it_does_not_know() {
                 super::a_leader_that_is_cut_off_does_not_say_what_it_does_not_know(members().await).await;
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[ignore = "long: `cargo xtask long-tests` runs it"]
             async fn a_read_of_any_level_sees_on_any_member_the_index_it_comes_after() {
                 super::a_read_of_any_level_sees_on_any_member_the_index_it_comes_after(members().await).await;
             }

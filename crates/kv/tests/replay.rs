@@ -62,6 +62,7 @@ fn log(rng: &mut Rng) -> Vec<Batch> {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn many_commands_at_once_have_the_effect_of_one_after_the_other() {
     for seed in 0..2 {
         let batches = log(&mut Rng::new(seed));

@@ -37,6 +37,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "long: `cargo xtask long-tests` runs it"]
     fn the_store_answers_and_holds_what_the_model_does(steps in prop::collection::vec(step(), 1..80)) {
         let (mut store, mut model) = (KvStore::new(), Model::default());
         model.pass(1000);
@@ -60,6 +61,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "long: `cargo xtask long-tests` runs it"]
     fn a_restored_store_goes_on_as_the_one_it_was_taken_from(
         before in prop::collection::vec(step(), 1..40),
         after in prop::collection::vec(step(), 1..40),

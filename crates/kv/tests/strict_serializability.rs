@@ -329,6 +329,7 @@ fn transactions_are_strictly_serializable_under_all_faults() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_watch_that_compares_values_is_found() {
     let by_value = |_| Transactions {
         by_value: true,

@@ -234,6 +234,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1500))]
 
     #[test]
+    #[ignore = "long: `cargo xtask long-tests` runs it"]
     fn nothing_that_is_said_stops_a_member(
         events in prop::collection::vec(event(), 1..60),
         leases in any::<bool>(),

@@ -194,6 +194,7 @@ proptest! {
     })]
 
     #[test]
+    #[ignore = "long: `cargo xtask long-tests` runs it"]
     fn no_message_makes_a_member_panic(
         level in proptest::sample::select(WriteAck::EVERY.to_vec()),
         events in proptest::collection::vec(event(), 1..150),

@@ -38,6 +38,7 @@ fn a_client_that_is_no_member_calls_a_cluster() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_job_queue_survives_an_upgrade_a_lost_disk_and_a_move() {
     jobs::main().unwrap();
 }
@@ -53,6 +54,7 @@ fn one_of_three_logs_moves_to_a_new_host() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn axum_serves_the_state() {
     http::main().unwrap();
 }
@@ -63,6 +65,7 @@ fn a_program_adds_and_removes_a_member() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_new_cluster_begins_with_a_copy() {
     new_cluster::main().unwrap();
 }
@@ -73,6 +76,7 @@ fn a_protocol_of_ones_own_replicates() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_state_in_a_database_survives_a_restart() {
     on_disk::main().unwrap();
 }
@@ -108,6 +112,7 @@ impl Drop for Ledger {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_ledger_outlives_a_host_and_a_removed_host_ends() {
     let dir = tempfile::tempdir().unwrap();
     let seeds = [(); 4].map(|()| ports::free_address()).join(",");
@@ -161,6 +166,7 @@ async fn victim() {
 }
 
 #[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_state_in_a_database_survives_a_kill() {
     let dir = tempfile::tempdir().unwrap();
     for killed_after in [15, 28] {

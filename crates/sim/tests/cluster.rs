@@ -49,6 +49,7 @@ fn a_backup_that_alone_knows_of_its_removal_is_promoted() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_command_that_hangs_on_all_copies_counts_against_no_host() {
     let report = CLUSTER.run(&CLUSTER.draw(428, &quorate_sim::Options::default()), false);
     assert_eq!(report.violation, None);

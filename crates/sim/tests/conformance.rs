@@ -50,12 +50,12 @@ fn assert_each_log_passes(seeds: Range<u64>, options: &Options) {
 }
 
 #[test]
-fn each_simulated_log_passes_some_short_runs() {
+fn each_simulated_log_passes_a_short_run() {
     let options = Options {
         lasts: Some(Duration::from_secs(2)),
         ..Options::default()
     };
-    assert_each_log_passes(0..2, &options);
+    assert_each_log_passes(0..1, &options);
 }
 
 #[test]

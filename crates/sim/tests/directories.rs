@@ -26,6 +26,7 @@ fn a_waiting_directory_does_not_pass_for_one_of_an_older_release() {
 
 /// An operator orders a founding while three of five members run, and a leader needs four votes.
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_founding_waits_for_the_largest_quorum() {
     let plan = PAXOS_LINKED.draw(771_231_257, &Options::default());
     assert_eq!(PAXOS_LINKED.run(&plan, false).violation, None);

@@ -74,6 +74,7 @@ fn a_sound_machine_passes() {
 
 #[test]
 #[should_panic(expected = "equal states")]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_machine_whose_snapshots_forget_something_is_caught() {
     simulate(true);
 }

@@ -99,6 +99,7 @@ fn pass_on(view: &View, source: &Vfs, pages: SyncSender<Written>) -> io::Result<
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn pages_behind_the_lock_page_keep_their_place() -> Result<(), Box<dyn std::error::Error>> {
     use std::io::{Seek, SeekFrom, Write};
 

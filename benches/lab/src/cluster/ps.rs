@@ -22,7 +22,7 @@ pub(super) fn stat(pid: u32) -> Option<(Option<&'static str>, u64)> {
 #[test]
 #[cfg_attr(
     target_os = "linux",
-    ignore = "needs `ps`, so it is a step of its own in CI"
+    ignore = "needs `ps`: `cargo test -p quorate-lab ps_follows -- --ignored`"
 )]
 fn ps_follows_a_process_until_it_is_waited_for() -> anyhow::Result<()> {
     use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};

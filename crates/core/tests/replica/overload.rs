@@ -479,6 +479,7 @@ fn large_commands_that_complete_rarely_show_their_true_rate() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_small_command_is_not_refused_because_large_ones_wait() {
     for millis in [10, 80, 160] {
         let mut bench = Bench::new();

@@ -58,6 +58,7 @@ impl Drop for Terminal {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn the_tutorial_works_as_written() {
     const WHOLE: [&str; 2] = ["3 of 3 copies", "health: ok"];
     let dir = tempfile::tempdir().unwrap();

@@ -75,6 +75,7 @@ fn has_all_keys(hosts: &Cluster) {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn hosts_that_start_get_shards_a_dead_one_is_replaced_and_one_order_removes_it() {
     let (mut hosts, more) = (Cluster::new(), ["--redis-cluster"]);
     (1..=3).for_each(|id| hosts.run_seeded(id, &more));
@@ -110,6 +111,7 @@ fn hosts_that_start_get_shards_a_dead_one_is_replaced_and_one_order_removes_it()
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_host_without_the_name_of_the_cluster_waits_for_an_order() {
     let mut hosts = Cluster::new();
     (1..=3).for_each(|id| hosts.run_seeded(id, &[]));
@@ -130,6 +132,7 @@ fn a_host_without_the_name_of_the_cluster_waits_for_an_order() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn one_seed_that_is_no_quorum_is_enough_to_join() {
     let mut hosts = Cluster::new();
     (1..=3).for_each(|id| hosts.run_seeded(id, &[]));
@@ -150,6 +153,7 @@ fn one_seed_that_is_no_quorum_is_enough_to_join() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn two_large_hash_tags_are_parted_by_one_split_and_no_further() {
     let mut hosts = Cluster::new();
     (1..=3).for_each(|id| hosts.run_seeded(id, &["--redis-cluster"]));
@@ -168,6 +172,7 @@ fn two_large_hash_tags_are_parted_by_one_split_and_no_further() {
 
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn one_shard_that_fills_its_hosts_is_split_for_new_ones() {
     let more = "--redis-cluster --max-memory 167772160 --budget-bytes 67108864 --max-request-bytes 1048576";
     let mut more: Vec<_> = more.split(' ').collect();
@@ -199,6 +204,7 @@ fn one_shard_that_fills_its_hosts_is_split_for_new_ones() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn all_hosts_serve_plain_clients_after_one_is_drained() {
     let mut hosts = Cluster::new();
     (1..=5).for_each(|id| hosts.run_seeded(id, &[]));
@@ -224,6 +230,7 @@ fn a_host_with_shards_is_not_removed_right_after_a_restart() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn default_copies_grow_to_three_after_a_restore_and_block_no_drain() {
     let run = |hosts: &mut Cluster, id| {
         let seeds = hosts.peers(&[1]);
@@ -261,6 +268,7 @@ fn default_copies_grow_to_three_after_a_restore_and_block_no_drain() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn nothing_moves_unasked_until_the_autopilot_is_on() {
     let mut hosts = Cluster::start(&["--replace-after-ms", "1000"]);
     hosts.order("QUORATE DATABASE 1 CREATE raft SHARDS 4");
@@ -280,6 +288,7 @@ fn nothing_moves_unasked_until_the_autopilot_is_on() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_data_set_is_dropped_and_a_shard_is_given_up_only_without_a_live_copy() {
     let mut hosts = Cluster::with_data_set("raft");
     let said = hosts.ask(1, "QUORATE SHARD 1 GIVE-UP");
@@ -328,6 +337,7 @@ fn lead(hosts: &Cluster, shard: usize, host: u64) {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_count_is_refused_until_any_host_has_given_the_machine_the_present_map() {
     let mut hosts = Cluster::start(&[]);
     hosts.order("QUORATE DATABASE 1 CREATE raft SHARDS 2");
@@ -363,6 +373,7 @@ fn a_count_is_refused_until_any_host_has_given_the_machine_the_present_map() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_primary_that_does_not_hear_the_leader_of_the_first_shard_counts_its_own_keys() {
     let hosts = Cluster::start(&["--allow-faults"]);
     hosts.order("QUORATE DATABASE 0 CLUSTER");
@@ -381,6 +392,7 @@ fn a_primary_that_does_not_hear_the_leader_of_the_first_shard_counts_its_own_key
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_copy_that_does_not_hear_its_leader_is_a_problem() {
     let hosts = Cluster::start(&["--allow-faults"]);
     hosts.order("QUORATE DATABASE 1 CREATE primary-backup HOSTS 1 2 3");

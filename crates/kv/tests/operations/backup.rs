@@ -218,6 +218,7 @@ fn a_backup_of_version_0_1_1_is_restored() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn one_of_three_members_that_is_left_founds_a_new_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let members = start_three(dir.path(), &[]);
@@ -298,6 +299,7 @@ fn recover_prints_the_log_time_of_a_log_that_ends_without_one() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_restored_cluster_tells_its_number_to_a_member_that_lost_its_disk() {
     let cluster = Cluster::new();
     let [old, file] = ["old", "file"].map(|name| cluster.dir.path().join(name));

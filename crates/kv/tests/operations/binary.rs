@@ -25,6 +25,7 @@ fn start(command: &mut Command) -> Member {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn more_clients_than_descriptors_leave_the_member_what_it_needs() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = alone_after("ulimit -n 120", dir.path(), &[]);
@@ -91,6 +92,7 @@ fn what_was_acknowledged_is_there_after_a_stop_and_after_a_kill() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_disk_is_slowed_down_where_faults_are_allowed_and_made_fast_again() {
     let dir = tempfile::tempdir().unwrap();
     let server = start(alone(dir.path()).arg("--allow-faults"));

@@ -191,6 +191,7 @@ fn shards_may_change_during_both_commands_and_each_can_be_cut_off() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_cluster_is_restored_onto_fewer_hosts_and_onto_as_many() {
     let mut old = Cluster::start(&[]);
     let [saved, again] = ["saved", "again"].map(|name| path(old.dir.path(), name));
@@ -234,6 +235,7 @@ fn a_cluster_is_restored_onto_fewer_hosts_and_onto_as_many() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_host_that_is_cut_off_hides_no_data_set() {
     let hosts = Cluster::start(&["--allow-faults"]);
     let backup = path(hosts.dir.path(), "backup");
@@ -250,6 +252,7 @@ fn a_host_that_is_cut_off_hides_no_data_set() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn without_a_quorum_all_that_is_left_is_saved_and_the_gaps_are_named() {
     let mut hosts = Cluster::start(&[]);
     let [backup, file] = ["backup", "file"].map(|name| path(hosts.dir.path(), name));

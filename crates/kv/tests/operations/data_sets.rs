@@ -255,6 +255,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn after_a_change_to_all_wait_counts_the_voters_only_if_the_new_primary_serves() {
     let mut hosts = Cluster::with_data_set("raft");
     let policy = "QUORATE DATABASE 1 POLICY primary-backup/push/all\n";
@@ -266,6 +267,7 @@ fn after_a_change_to_all_wait_counts_the_voters_only_if_the_new_primary_serves()
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn the_status_names_the_next_step_for_a_shard_until_it_is_repaired() {
     let mut hosts = Cluster::with_data_set("primary-backup/push/all");
     let waited = hosts.host(1).ask("WAIT 0 0\nSELECT 1\nWAIT 0 0\n");
@@ -304,6 +306,7 @@ fn the_status_names_the_next_step_for_a_shard_until_it_is_repaired() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_wiped_host_gets_its_shard_back_and_a_lost_shard_is_replaced() {
     let mut hosts = Cluster::with_data_set("raft");
     let file = path(hosts.dir.path(), "file");

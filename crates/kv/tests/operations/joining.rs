@@ -60,6 +60,7 @@ fn warnings_of_an_orderly_run() -> Vec<String> {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn hosts_start_and_restart_with_other_seeds_without_a_warning() {
     // These warnings are true on a busy machine, whatever the hosts do.
     let of_slowness = [
@@ -73,6 +74,7 @@ fn hosts_start_and_restart_with_other_seeds_without_a_warning() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_lone_seed_that_has_founded_anew_is_reported_and_the_advice_brings_it_back() {
     let mut hosts = Cluster::new();
     (1..=3).for_each(|id| hosts.run_with_seeds(id, &[1], &[]));
@@ -106,6 +108,7 @@ fn a_lone_seed_that_has_founded_anew_is_reported_and_the_advice_brings_it_back()
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_removed_id_is_reused_only_by_an_empty_directory() {
     let mut hosts = Cluster::new();
     let run = |hosts: &mut Cluster, id| hosts.run_with_seeds(id, &[1, 2, 3], &["--reuse-id"]);

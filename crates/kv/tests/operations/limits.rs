@@ -4,6 +4,7 @@ use crate::cluster::Cluster;
 use crate::process::{set, until};
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_member_with_small_limits_stores_and_passes_on_a_large_value() {
     let cluster = Cluster::new();
     let start = |id, more: &str| {

@@ -14,6 +14,7 @@ use crate::cluster::Cluster;
 use crate::process::{LONG, Member, NEW, refused, wait_for};
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_member_starts_again_only_with_its_founders() {
     let mut cluster = Cluster::start(&[]);
     let before = cluster.increment();
@@ -237,11 +238,13 @@ fn no_lease_outlives_a_stop(protocol: &str) {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_raft_leader_that_was_stopped_answers_no_old_lease_read() {
     no_lease_outlives_a_stop("raft");
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_paxos_leader_that_was_stopped_answers_no_old_lease_read() {
     no_lease_outlives_a_stop("paxos");
 }
@@ -274,6 +277,7 @@ fn log_of(cluster: &Cluster, id: u64) -> String {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn subscribers_hear_of_changes_after_a_repair_of_the_running_server() {
     let cluster = Cluster::new();
     let data = |name: &str| cluster.dir.path().join(name);

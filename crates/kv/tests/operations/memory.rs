@@ -9,6 +9,7 @@ use crate::process::{Member, until};
 const OK: &str = "+OK\r\n";
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_full_follower_stops_writes_to_all_logs_until_keys_are_deleted() {
     let (cluster, metrics) = (Cluster::new(), reserved_address());
     let start = |id, more: &str| {

@@ -141,6 +141,7 @@ fn the_dashboard_asks_for_metrics_that_exist() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn the_page_and_the_json_are_served_with_and_without_a_catalog() {
     let cluster = Cluster::new();
     let metrics = peers().1;

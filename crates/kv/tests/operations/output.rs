@@ -57,6 +57,7 @@ fn overflow(dir: &Path) -> (Member, UnixStream) {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_full_output_stops_neither_the_start_nor_clients_nor_the_exit() {
     let dir = tempfile::tempdir().unwrap();
     let (mut member, _collector) = overflow(dir.path());

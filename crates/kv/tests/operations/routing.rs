@@ -26,6 +26,7 @@ fn await_change(member: &Member, order: &str) {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn no_command_runs_behind_a_select_that_could_not_be_decided() {
     let cluster = Cluster::new();
     let alone = cluster.start_founder(1, &[]);
@@ -41,6 +42,7 @@ fn no_command_runs_behind_a_select_that_could_not_be_decided() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn sessions_and_subscribers_are_sent_to_the_hosts_of_their_shard() {
     let dir = tempfile::tempdir().unwrap();
     let hosts = start_three(dir.path(), &[]);
@@ -85,6 +87,7 @@ fn sessions_and_subscribers_are_sent_to_the_hosts_of_their_shard() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_wiped_host_is_ready_only_once_its_shard_is_back() {
     let (cluster, metrics) = (Cluster::new(), peers().1);
     let start = |id| {
@@ -199,6 +202,7 @@ fn clients_are_sent_to_the_announced_address() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn sentinels_name_a_host_that_has_the_data_set() {
     let cluster = Cluster::new();
     let hosts = [1, 2, 3].map(|id| {
@@ -214,6 +218,7 @@ fn sentinels_name_a_host_that_has_the_data_set() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_host_that_is_cut_off_says_so_and_names_others() {
     let dir = tempfile::tempdir().unwrap();
     let hosts = start_three(dir.path(), &["--allow-faults"]);

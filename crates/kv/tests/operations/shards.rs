@@ -141,6 +141,7 @@ fn a_small_split_is_followed_by_a_snapshot() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn large_values_move_whole_and_the_first_log_keeps_no_copy_of_them() {
     let dir = tempfile::tempdir().unwrap();
     let member = alone(dir.path(), &["--request-timeout-ms", "20000"]);
@@ -183,6 +184,7 @@ fn count(client: &mut Connection, key: &str, before: u64) -> u64 {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn plain_clients_notice_nothing_of_changes_of_policy_and_splits_on_their_host() {
     let dir = tempfile::tempdir().unwrap();
     let member = alone(dir.path(), &["--request-timeout-ms", "20000"]);
@@ -234,6 +236,7 @@ fn plain_clients_notice_nothing_of_changes_of_policy_and_splits_on_their_host() 
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_fence_is_that_of_the_last_write_although_an_earlier_one_had_to_follow_its_key() {
     let dir = tempfile::tempdir().unwrap();
     let member = alone(dir.path(), &["--request-timeout-ms", "20000"]);
@@ -318,6 +321,7 @@ fn commands_about_all_keys_and_sessions_are_right_after_a_split() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_drained_host_sends_clients_on_deletes_its_shards_and_can_be_removed() {
     let cluster = Cluster::new();
     let hosts = [1, 2, 3].map(|id| cluster.start_founder(id, &QUIET));
@@ -343,6 +347,7 @@ fn a_drained_host_sends_clients_on_deletes_its_shards_and_can_be_removed() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn scans_and_flushes_with_the_map_from_before_an_election_reach_all_keys() {
     let dir = tempfile::tempdir().unwrap();
     let hosts = start_three(dir.path(), &QUIET);
@@ -373,6 +378,7 @@ fn scans_and_flushes_with_the_map_from_before_an_election_reach_all_keys() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn cluster_info_fails_on_each_host_while_a_shard_has_no_quorum() {
     let dir = tempfile::tempdir().unwrap();
     let mut hosts = start_three(dir.path(), &QUIET);
@@ -393,6 +399,7 @@ fn cluster_info_fails_on_each_host_while_a_shard_has_no_quorum() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn an_older_copy_of_a_former_sole_host_never_serves() {
     let cluster = Cluster::new();
     let data = |name: &str| cluster.dir.path().join(name);
@@ -459,6 +466,7 @@ fn outcome(member: &Member, order: &str) -> Row {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_copy_does_not_spread_the_wrong_state_of_its_host() {
     let dir = tempfile::tempdir().unwrap();
     let hosts = start_three(dir.path(), &[&QUIET[..], &["--allow-faults"]].concat());
@@ -478,6 +486,7 @@ fn a_copy_does_not_spread_the_wrong_state_of_its_host() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_move_waits_for_a_host_that_fetches_for_long() {
     let dir = tempfile::tempdir().unwrap();
     let slow = [
@@ -514,6 +523,7 @@ fn a_single_host_that_repairs_can_split() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_restored_cluster_with_shards_repairs_a_lost_disk() {
     let cluster = Cluster::new();
     let dir = &cluster.dir;
@@ -543,6 +553,7 @@ fn a_restored_cluster_with_shards_repairs_a_lost_disk() {
 
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_copy_that_would_not_fit_into_memory_is_undone_before_it_fills_it() {
     let limits = "--max-memory 167772160 --budget-bytes 67108864 --max-request-bytes 1048576 --max-value-bytes 262144";
     let dir = tempfile::tempdir().unwrap();

@@ -57,6 +57,7 @@ fn one_address_gives_the_table_of_all_members_also_without_a_leader() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_member_whose_snapshot_arrives_too_slowly_names_the_setting() {
     let (dir, (_, addresses)) = (tempfile::tempdir().unwrap(), peers());
     let slow = [

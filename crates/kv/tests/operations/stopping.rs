@@ -21,6 +21,7 @@ fn await_approval(member: &Member) {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn members_without_a_catalog_stay_ready_but_must_not_stop_while_one_is_away() {
     let mut hosts = Cluster::new();
     let (_, ports) = peers();
@@ -45,6 +46,7 @@ fn members_without_a_catalog_stay_ready_but_must_not_stop_while_one_is_away() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn only_the_hosts_that_a_shard_needs_must_not_stop() {
     let hosts = Cluster::with_data_set("raft");
     hosts.running.values().for_each(await_approval);
@@ -57,6 +59,7 @@ fn only_the_hosts_that_a_shard_needs_must_not_stop() {
 
 /// These logs have no elections, so only the host that stops can have moved the lead.
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_primary_of_a_shard_passes_its_lead_on_before_it_stops() {
     let mut hosts = Cluster::with_data_set("primary-backup");
     let leads = |member: &Member| {

@@ -43,6 +43,7 @@ fn flags<'a>(names: [&'a str; 3], files: &'a TlsFiles, ca: &'a Path) -> [&'a str
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_cluster_with_certificates_serves_clients_that_have_one() {
     let (authority, cluster) = (Authority::new(), Cluster::new());
     let (files, ca) = (authority.sign("all", |_| ()), authority.path());

@@ -393,6 +393,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "long: `cargo xtask long-tests` runs it"]
     async fn an_idle_client_asks_an_older_host_for_the_read_level() {
         let host = Arc::new(OlderHost(ReadLevel::Local.into()));
         let config = ClientConfig::new(ClusterId(1), ["here"]);

@@ -62,6 +62,7 @@ async fn a_restart_of_all_members_keeps_everything() {
 }
 
 #[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_member_cut_off_is_not_missed_and_catches_up_when_it_is_back() {
     use quorate_transport::{LinkFault, TrafficDirection};
     let cluster = Cluster::start(3).await;

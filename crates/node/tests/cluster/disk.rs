@@ -38,6 +38,7 @@ async fn on_memory() -> (Cluster, [MemDisk; 3]) {
 }
 
 #[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_failed_disk_ends_the_member_within_a_second_with_code_74() {
     for fault in [DiskFault::Io, DiskFault::Crash] {
         let (mut cluster, disks) = on_memory().await;
@@ -116,6 +117,7 @@ async fn what_was_acknowledged_survives_power_losses_of_all_members_at_once() {
 }
 
 #[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_snapshot_that_cannot_be_written_for_want_of_room_is_tried_again() {
     let mut cluster = Cluster::start_tuned(0, |config, _| {
         config.replica.snapshot_every_bytes = 32 << 10;

@@ -120,6 +120,7 @@ async fn a_majority_founds_when_an_operator_orders_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_directory_of_another_history_retires_nobody() {
     let mut cluster = Cluster::start(0).await;
     start_all(&mut cluster).await;
@@ -175,6 +176,7 @@ async fn a_first_member_that_lost_its_disk_returns_to_the_cluster_that_has_grown
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn an_empty_member_takes_the_founders_in_place_of_the_present_members() {
     let mut cluster = Cluster::start(0).await;
     start_all(&mut cluster).await;
@@ -213,6 +215,7 @@ async fn an_empty_member_that_nobody_reaches_leaves_the_former_disk_its_id() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_member_without_files_is_readmitted_also_if_it_repairs() {
     let mut cluster = Cluster::start_tuned(0, memory).await;
     start_all(&mut cluster).await;

@@ -15,6 +15,7 @@ use crate::harness::{
 use crate::hooked::HookedDisk;
 
 #[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn what_exceeds_the_budget_is_refused_at_once_and_not_kept() {
     // A single member of three can commit nothing, so every accepted command stays pending.
     let mut cluster = Cluster::start_tuned(3, |config, _| {
@@ -106,6 +107,7 @@ async fn a_command_over_the_limit_is_refused_by_its_size() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_long_backlog_does_not_hold_up_anything_else() {
     // One iteration applies a batch of sixteen commands in 32 ms. All of them take two seconds.
     let cluster = Cluster::start_tuned(1, |config, _| {
@@ -141,6 +143,7 @@ async fn a_long_backlog_does_not_hold_up_anything_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_leader_with_a_slow_disk_takes_no_more_than_it_may_have_under_way() {
     const LIMIT: u64 = 1 << 20;
     let mut cluster = Cluster::start_tuned(0, |config, _| {

@@ -117,6 +117,7 @@ async fn the_first_slow_query_and_command_hold_up_no_other_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn the_health_names_a_kind_that_should_say_that_it_is_slow() {
     let (cluster, gate, opener) = start::<false>().await;
     let slow = cluster.host(1).log::<Gated<false>>("slow").await.unwrap();

@@ -206,6 +206,7 @@ async fn a_state_on_disk_continues_where_it_was_saved() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_state_on_disk_is_copied_only_for_others() {
     let dir = tempfile::tempdir().unwrap();
     let mut members = [1, 2, 3].map(|id| (NodeId(id), String::new()));

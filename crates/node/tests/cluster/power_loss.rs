@@ -46,12 +46,14 @@ where
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn raft_serves_again_after_a_common_power_loss() {
     let configure = |id| RaftConfig::new(id, &VOTERS);
     members_that_lost_power_together_serve_again::<Raft>(configure).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn paxos_serves_again_after_a_common_power_loss() {
     let configure = |id| PaxosConfig::new(id, &VOTERS);
     members_that_lost_power_together_serve_again::<Paxos>(configure).await;

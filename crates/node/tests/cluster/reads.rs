@@ -49,6 +49,7 @@ async fn a_read_of_any_level_sees_on_any_member_the_write_that_it_comes_after() 
 }
 
 #[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_lease_is_good_for_reads_through_any_member_and_none_is_old_after_a_transfer() {
     let cluster = Cluster::start_tuned(3, LEASED).await;
     let mut leased = 0;

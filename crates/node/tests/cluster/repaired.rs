@@ -66,6 +66,7 @@ async fn a_member_with_damaged_records_returns_and_keeps_them_aside() {
 
 /// It knows only the former disk of the repaired member, which has been readmitted meanwhile.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_member_that_was_down_meanwhile_accepts_the_new_disk() {
     let mut cluster = written(5).await;
     let (leader, lost) = (cluster.leader().await, lose_disk(&mut cluster).await);
@@ -104,6 +105,7 @@ fn damage(cluster: &Cluster, id: NodeId, mark: u64) {
 
 /// No quorum is undamaged, but each record is left on two members.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn members_take_back_their_logs_after_damage_on_most_of_them() {
     let mut cluster = written(3).await;
     let leader = cluster.leader().await;

@@ -78,6 +78,7 @@ async fn start_near(cluster: &mut Cluster, id: u64, peers: &[u64]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_first_primary_in_memory_that_missed_the_founding_needs_both_backups() {
     let mut cluster = Cluster::start_tuned(0, memory).await;
     start_near(&mut cluster, 2, &[]).await;

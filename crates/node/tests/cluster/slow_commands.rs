@@ -101,16 +101,19 @@ fn paxos(id: NodeId) -> PaxosConfig {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_slow_command_on_raft() {
     run::<Raft>(raft, Duration::ZERO);
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_slow_command_on_paxos() {
     run::<Paxos>(paxos, Duration::ZERO);
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_slow_command_while_frames_wait_for_the_task_of_their_link() {
     run::<Raft>(raft, Duration::MAX);
 }

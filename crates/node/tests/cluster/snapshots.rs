@@ -71,6 +71,7 @@ async fn a_follower_that_was_away_for_long_fetches_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_follower_that_has_missed_a_twentieth_of_the_state_gets_at_most_a_tenth() {
     const NAMES: usize = 2000;
     let mut cluster = Cluster::start_tuned(3, often).await;
@@ -115,6 +116,7 @@ fn spared(config: &mut NodeConfig, raft: &mut RaftConfig) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_member_fetches_from_another_that_does_not_lead() {
     let mut cluster = Cluster::start_tuned(3, spared).await;
     let lead = async {

@@ -53,6 +53,7 @@ fn a_stopped_member_leaves_nothing_running_and_its_directory_free() {
 }
 
 #[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn requests_in_flight_are_answered_when_their_member_stops() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;

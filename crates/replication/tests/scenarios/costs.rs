@@ -16,6 +16,7 @@ over_every_log! {
     large_commands_wait_for_no_slow_carrier
     #[ignore = "long: `cargo xtask ci` runs it optimised"]
     a_long_link_is_kept_full_by_push
+    #[ignore = "long: `cargo xtask ci` runs it optimised"]
     mixed_halves_what_large_commands_cost_the_leader
     catching_up_by_mixed_costs_the_leader_headers
     an_idle_puller_costs_next_to_nothing
@@ -30,6 +31,7 @@ over! {
     large_commands_wait_for_no_slow_carrier
     #[ignore = "long: `cargo xtask ci` runs it optimised"]
     a_long_link_is_kept_full_by_push
+    #[ignore = "long: `cargo xtask ci` runs it optimised"]
     mixed_halves_what_large_commands_cost_the_leader
     catching_up_by_mixed_costs_the_leader_headers
     an_idle_puller_costs_next_to_nothing

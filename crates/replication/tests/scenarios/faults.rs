@@ -18,12 +18,14 @@ over_every_log! {
     x7_a_puller_behind_the_compacted_prefix_installs_a_snapshot
     x8_what_is_asked_of_one_that_does_not_lead_yet_counts_once_it_does
     x9_a_leader_by_pull_stays_while_it_is_heard_and_leaves_when_it_is_not
+    #[ignore = "long: `cargo xtask ci` runs it optimised"]
     x10_push_and_pull_overlap_without_harm
     x12_an_idle_cluster_commits_its_last_entry
     x13_a_slow_puller_pins_neither_memory_nor_log
     what_is_confirmed_is_on_disk
     a_lost_fetch_is_asked_for_again
     a_message_beyond_the_limit_of_a_link_is_sent_later
+    #[ignore = "long: `cargo xtask ci` runs it optimised"]
     a_peer_that_falls_behind_pulls_until_it_has_caught_up
     a_holder_that_does_not_answer_delays_one_body_and_not_each
     a_far_member_waits_for_the_bodies_that_it_asks_for

@@ -15,6 +15,7 @@ over_every_log! {
     x7_a_learner_behind_the_compacted_prefix_installs_a_snapshot
     a_learner_that_crashes_while_it_installs_begins_behind_the_snapshot
     x11_learners_go_round_a_dead_source_and_come_back
+    #[ignore = "long: `cargo xtask ci` runs it optimised"]
     ten_learners_cost_the_leader_little
     a_learner_tells_who_leads_and_refuses_reads
     a_learner_remembers_over_a_restart

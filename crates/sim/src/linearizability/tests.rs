@@ -306,6 +306,7 @@ fn an_item_appended_twice_or_lost_is_seen() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn ten_thousand_operations_with_unknown_outcomes_are_judged_in_seconds() {
     for change in [Do::Write, |_| Do::Add] {
         // The limit is generous, because an unoptimised build on a busy host takes ten times as long.

@@ -90,6 +90,7 @@ async fn restored_database_has_its_times_and_random_numbers() -> Result {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn rescue_takes_the_acknowledged_writes_and_not_the_longest_copy() -> Result {
     let mut cluster = TestCluster::start(3, machines).await?;
     let cut_off = create(

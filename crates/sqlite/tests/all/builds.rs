@@ -60,6 +60,17 @@ async fn until_in_doubt(hosts: &mut Hosts) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_acknowledged_row_survives_the_kill_of_a_host() {
+    let (mut hosts, database) = Hosts::with("raft").await;
+    let script = "CREATE TABLE t (cents); INSERT INTO t VALUES (800)";
+    database.migrate(&[script]).await.unwrap();
+    hosts.kill(1);
+    let rows = database.query::<i64>("SELECT cents FROM t", params![]);
+    assert_eq!(rows.await.unwrap(), [800]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn after_a_clean_update_neither_a_crash_nor_a_new_disk_runs_old_commands() {
     let (mut hosts, _) = hosts_with("abs(800)").await;
     for id in 1..=3 {
@@ -76,6 +87,7 @@ async fn after_a_clean_update_neither_a_crash_nor_a_new_disk_runs_old_commands()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn copies_that_have_all_replayed_wait_for_the_former_build_or_the_operator() {
     let (mut hosts, database) = hosts_with("abs(800)").await;
     crash_all(&mut hosts, NEWER);
@@ -94,6 +106,7 @@ async fn copies_that_have_all_replayed_wait_for_the_former_build_or_the_operator
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_copy_that_has_replayed_is_confirmed_or_repaired_by_the_others() {
     for value in ["800", "abs(800)"] {
         let (mut hosts, _) = hosts_with(value).await;

@@ -84,6 +84,7 @@ async fn rows_are_read_into_types_at_each_level() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn an_endless_query_fails_and_holds_up_no_write_or_other_query() {
     let (cluster, database) = start(1).await;
     let endless =
@@ -165,6 +166,7 @@ async fn a_start_uses_the_folder_of_a_clean_stop_and_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_damaged_copy_is_restored_and_its_client_gets_the_right_result() {
     // A sole copy has to notice it without any message from another host.
     for (hosts, call) in [
@@ -225,6 +227,7 @@ async fn a_damaged_copy_is_restored_and_its_client_gets_the_right_result() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn short_but_slow_commands_lead_to_a_complete_snapshot() {
     let (cluster, database) = start(1).await;
     // No command has this text, so outside the machine's folder only a complete snapshot does.

@@ -50,7 +50,7 @@ fn start(hosts: &mut Hosts, id: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes"]
+#[ignore = "needs Linux and 40 GB: cargo test --release -p quorate-sqlite large -- --ignored --nocapture"]
 async fn two_gigabytes_are_served_moved_and_repaired_in_little_memory() {
     let (mut hosts, database) = Hosts::with("raft").await;
     database

@@ -107,6 +107,7 @@ fn contents(machine: &Sqlite) -> Vec<Output> {
 
 /// `QUORATE_SEEDS` sets the number of seeds.
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_running_and_a_restored_copy_agree_on_random_commands() {
     let seeds = std::env::var("QUORATE_SEEDS").map_or(2, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {

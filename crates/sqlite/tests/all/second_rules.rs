@@ -86,6 +86,7 @@ fn sql_that_could_differ_still_fails() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn chained_generated_columns_do_not_overflow_the_stack() {
     let signs = "~".repeat(100);
     let columns: Vec<_> = (0..100)
@@ -148,6 +149,7 @@ fn changes_counts_within_a_call_and_begins_at_zero() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn growth_fails_at_an_exact_size_and_vacuum_gives_space_back() {
     let mut copies = Copies::switched("CREATE TABLE t (a NOT NULL)");
     // The 18th row exceeds the limit, and the 19th would fail for another reason.

@@ -8,6 +8,7 @@ use quorate::simulation::simulate;
 use quorate_sqlite::{Database, Sqlite, params};
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_row_outlives_a_stop_a_power_loss_and_a_lost_disk() {
     simulate([0], |world| {
         world.start(3, async |host| {

@@ -146,6 +146,7 @@ pub(crate) async fn check_copies(hosts: &mut Hosts, ids: [usize; 3]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn transfers_outlast_kills_a_deleted_database_a_move_and_a_migration() {
     let (mut hosts, database) = Hosts::with("raft").await;
     let load = Load::begin(&database).await;
@@ -177,6 +178,7 @@ async fn transfers_outlast_kills_a_deleted_database_a_move_and_a_migration() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_disk_without_room_halts_its_copy_and_loses_nothing() {
     let (mut hosts, database) = Hosts::with("paxos").await;
     hosts.stop(3);

@@ -237,6 +237,7 @@ fn damaged_pages_halt_a_copy_but_an_index_that_sqlite_has_damaged_does_not() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn deeply_nested_queries_overflow_no_stack() {
     let links: Vec<_> = (0..6000)
         .map(|link| format!("c{} AS (SELECT a FROM c{link})", link + 1))
@@ -274,6 +275,7 @@ fn a_query_cannot_write() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn endless_statements_and_large_results_fail_and_stop_nothing() {
     let mut copies = Copies::with("CREATE TABLE t (a)");
     for sql in [
@@ -297,6 +299,7 @@ fn endless_statements_and_large_results_fail_and_stop_nothing() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn the_limit_on_work_is_the_same_for_a_statement_that_has_run_before() {
     // Each run has fewer steps than lie between two looks, so only a count across runs would see it.
     let mut copies =

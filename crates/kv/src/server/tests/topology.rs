@@ -264,6 +264,7 @@ async fn keys_that_a_split_has_left_behind_are_not_counted() {
 }
 
 #[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_count_fails_while_the_map_of_the_machine_lacks_a_new_primary() {
     let mut host = Host::new([&[1, 2, 3], &[1, 2, 3]]).await;
     let (mut old, mut pooled) = (host.client().await, host.client().await);
@@ -282,6 +283,7 @@ async fn a_count_fails_while_the_map_of_the_machine_lacks_a_new_primary() {
 }
 
 #[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn an_old_map_gets_all_keys_once_or_a_refusal() {
     type Placement = [&'static [u64]; 2];
     let (both, one): (Placement, Placement) = ([&[1, 2, 3], &[1, 2, 3]], [&[1, 2, 3], &[2, 1, 3]]);
@@ -400,6 +402,7 @@ async fn a_shard_that_serves_again_before_the_map_says_so_is_not_counted_twice()
 }
 
 #[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_host_that_is_cut_off_names_others_and_redirects_nobody() {
     let mut host = Host::new([&[1, 2, 3, 4, 5], &[4, 1, 2, 3, 5]]).await;
     // The host that it still hears is in the minority, too.

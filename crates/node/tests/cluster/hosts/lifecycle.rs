@@ -12,6 +12,7 @@ use super::*;
 const ONE: NodeId = NodeId(1);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn logs_keep_their_own_data_across_restarts_and_a_removed_one_is_gone() {
     let mut hosts = Hosts::start(|_| {}, &["a", "b", "c"]).await;
     let in_a = [
@@ -73,6 +74,7 @@ async fn calls_that_cannot_work_are_refused_in_clear_words() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_node_becomes_the_first_log_and_older_programs_refuse_further_logs() {
     let dir = tempfile::tempdir().unwrap();
     let config = |id: NodeId| NodeConfig::new(ClusterId(1), id, dir.path().join(id.to_string()));
@@ -167,6 +169,7 @@ async fn a_program_supplies_the_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_backup_of_one_log_is_restored_as_another_and_a_closed_one_can_be_read() {
     let hosts = Hosts::start(|_| {}, &["a"]).await;
     let written = hosts.increment("a", "x").await;
@@ -351,6 +354,7 @@ async fn a_log_whose_members_have_changed_is_founded_again_only_after_its_mark_i
 }
 
 #[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn stored_logs_count_for_the_limit_until_they_are_removed() {
     let (dir, logs) = (tempfile::tempdir().unwrap(), MemDisk::new());
     let start =

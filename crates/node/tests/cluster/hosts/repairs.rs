@@ -59,6 +59,7 @@ async fn a_founder_that_joins_with_damaged_founders_is_a_voter_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_lost_journal_is_noticed_and_the_only_voter_is_not_repaired() {
     let mut hosts = Hosts::start(|_| {}, &[]).await;
     let alone = hosts.running[&HURT]
@@ -84,6 +85,7 @@ async fn a_lost_journal_is_noticed_and_the_only_voter_is_not_repaired() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn an_older_copy_is_repaired_behind_the_same_handle() {
     let logs = [Host::FIRST_LOG, "a"];
     let mut hosts = Hosts::start(small_segments, &logs).await;

@@ -9,6 +9,7 @@ use crate::harness::STALLING;
 const ONE: NodeId = NodeId(1);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn quiet_logs_hold_no_segments_and_keep_their_records() {
     let mut hosts = Hosts::start(small_segments, &["busy", "quiet", "closed"]).await;
     let written = [
@@ -50,6 +51,7 @@ async fn quiet_logs_hold_no_segments_and_keep_their_records() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn logs_that_would_each_fill_the_budget_share_it() {
     const BUDGET: u64 = ByteBudget::MIN;
     let dir = tempfile::tempdir().unwrap();
@@ -106,6 +108,7 @@ async fn logs_that_would_each_fill_the_budget_share_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn other_logs_go_on_while_one_applies_a_slow_command() {
     let dir = tempfile::tempdir().unwrap();
     let host = Host::start(HostConfig::new(ClusterId(1), ONE, dir.path()))

@@ -83,6 +83,7 @@ fn flip(path: &Path, at: u64) {
 }
 
 #[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_damaged_record_costs_at_most_the_entries_of_its_own_log_behind_the_snapshot() {
     let (dir, plain) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (written, logs) = (write(dir.path()).await, dir.path().join("logs"));

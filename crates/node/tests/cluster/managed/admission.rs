@@ -14,6 +14,7 @@ fn self_signed(hosts: &Hosts, name: &str) -> quorate_transport::TlsFiles {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn with_tls_a_host_joins_by_its_certificate_and_clients_need_one() {
     use quorate_node::ClusterClient;
     use quorate_transport::ClientTls;
@@ -43,6 +44,7 @@ async fn with_tls_a_host_joins_by_its_certificate_and_clients_need_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn both_sides_name_a_host_that_is_refused_for_its_certificate() {
     let mut hosts = Hosts::new(3);
     let [ours, foreign] = ["ours", "foreign"].map(|name| self_signed(&hosts, name));

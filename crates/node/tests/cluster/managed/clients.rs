@@ -124,6 +124,7 @@ async fn a_write_passes_more_waiting_feeds_than_a_connection_has_places() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn queries_that_outlast_the_patience_run_once_also_behind_each_other() {
     let queries = Arc::default();
     let cluster = TestCluster::start(3, counting(&queries)).await.unwrap();

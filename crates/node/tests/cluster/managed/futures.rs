@@ -42,6 +42,7 @@ async fn impatiently<T>(mut call: impl AsyncFnMut() -> T) -> T {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn paused_commands_stop_no_other_caller_and_are_applied_once() {
     let (cluster, logs) = start(1, "raft").await;
     for log in logs {

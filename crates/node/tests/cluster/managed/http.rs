@@ -24,6 +24,7 @@ async fn request(address: SocketAddr, line: &'static str) -> (u16, String, Strin
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn one_port_has_metrics_probes_json_and_page_and_ends_with_its_host() {
     const NAME: &str = "</script><b>\"a\\";
     let mut hosts = Hosts::new(3);
@@ -103,6 +104,7 @@ fn value(metrics: &str, series: &str) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn compact_metrics_name_each_log_and_keep_the_times_of_dropped_ones() {
     const WRITES: &str = "quorate_host_stage_seconds_count{stage=\"applying\"}";
     let mut hosts = Hosts::new(1);

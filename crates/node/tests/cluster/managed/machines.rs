@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{eventually, spec};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn after_rewritten_snapshots_a_machine_may_get_attributes_that_postcard_cannot_read() {
     #[derive(Clone, Default, Serialize, Deserialize)]
     struct Plain {

@@ -6,6 +6,7 @@ use quorate_node::{ClientError, ClusterClient, ClusterError};
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn orders_beyond_the_limits_are_refused_with_the_reason() {
     let hosts = Hosts::start(1).await;
     let (host, odd) = (&hosts[1], "../Ä \"b\"");

@@ -38,6 +38,7 @@ impl Queryable for Skipped {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_log_that_cannot_store_a_snapshot_serves_on_under_its_policy() {
     let mut hosts = Hosts::new(3);
     for id in 1..=3 {

@@ -34,6 +34,7 @@ impl Queryable for Hanging {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_copy_that_hangs_is_named_until_it_goes_on() {
     let mut hosts = Hosts::new(3);
     for id in 1..=3 {

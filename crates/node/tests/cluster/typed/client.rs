@@ -57,6 +57,7 @@ async fn losing_the_answer(member: SocketAddr, word: &'static [u8]) -> SocketAdd
 }
 
 #[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_command_whose_answer_is_lost_is_applied_once() {
     let dir = tempfile::tempdir().unwrap();
     let node = alone::<Words>(dir.path()).await;
@@ -123,6 +124,7 @@ async fn a_client_works_without_time_limits() {
 }
 
 #[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_port_refuses_what_exceeds_its_limits() {
     let dir = tempfile::tempdir().unwrap();
     let node = alone::<Words>(dir.path()).await;

@@ -86,6 +86,7 @@ async fn a_client_sends_nothing_to_another_log_at_its_address() {
 }
 
 #[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_cursor_of_another_history_is_refused_also_beyond_the_end_of_the_log() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let (old, new) = (

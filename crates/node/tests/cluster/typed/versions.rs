@@ -159,6 +159,7 @@ async fn the_operator_can_go_back_until_the_switch_and_not_after_it() {
 }
 
 #[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn the_switch_waits_for_every_member() {
     let dir = tempfile::tempdir().unwrap();
     let new = async |id| start::<New>(dir.path(), id, 3).await.unwrap();

@@ -177,6 +177,7 @@ fn status(scene: &mut Scene) -> &'static str {
 }
 
 #[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn all_outputs_agree_on_each_trouble_in_each_kind_of_cluster() {
     let mut untested: BTreeSet<_> = Cause::names().collect();
     for &(kind, subject) in EVERYWHERE {
