@@ -45,6 +45,7 @@ impl Host {
     }
 
     /// Keeps the space of a state on disk free whenever that is built again.
+    #[cfg_attr(not(feature = "policy"), expect(dead_code, reason = "for `Cluster`"))]
     pub(crate) fn keep_space_of(&self, state: Weak<impl Rebuilt + 'static>) {
         let mut states = lock(&self.state.states);
         states.retain(|state| state.strong_count() > 0);
