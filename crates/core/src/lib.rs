@@ -165,3 +165,5 @@ pub use time::{Instant, Timestamp};
 pub use typed::{
     Encoding, EncodingError, Serialized, TypedStateMachine, decode_command, encode_command,
 };
+#[doc(hidden)]
+pub use {replica::HostContact, sender::Relation};

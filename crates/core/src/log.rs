@@ -314,6 +314,35 @@ pub trait ReplicatedLog: Sized {
         None
     }
 
+    /// Returns the interval of its heartbeats, if the log has [`Self::on_host_heard`] and
+    /// [`Self::skip_heartbeat`]. The heartbeats of its host can then stand for its own.
+    #[doc(hidden)]
+    fn heartbeat_interval(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Counts `peer` as heard at the time `at`, which may lie before the last step, if it is the
+    /// leader of this member, or a follower that has answered it.
+    ///
+    /// This may only put timeouts off. It must confirm no read and extend no lease.
+    #[doc(hidden)]
+    fn on_host_heard(&mut self, peer: NodeId, at: Instant) {
+        let _ = (peer, at);
+    }
+
+    /// Puts the next heartbeat off by one interval, as if one had been sent now and got lost.
+    #[doc(hidden)]
+    fn skip_heartbeat(&mut self, now: Instant) {
+        let _ = now;
+    }
+
+    /// Lets a founder campaign without waiting for its election timeout, unless an election has
+    /// begun. A vote that it withholds for a lease stays withheld.
+    #[doc(hidden)]
+    fn campaign_first(&mut self, now: Instant) {
+        let _ = now;
+    }
+
     /// Returns the decoders that drivers use. They can depend on a protocol that `config` names.
     #[doc(hidden)]
     fn decoders(config: &Self::Config) -> Decoders<Self::Message, Self::Record> {

@@ -80,6 +80,27 @@ pub struct SenderInfo {
     /// Number of the generation whose protocol it runs.
     #[doc(hidden)]
     pub generation: u32,
+    /// Its relation to the receiver, if its host vouches for it.
+    #[doc(hidden)]
+    pub relation: Option<Relation>,
+}
+
+/// Relation of a member to the receiver of its message. It lasts while the member's host is heard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Relation {
+    /// The member leads.
+    Leads = 1,
+    /// It follows the receiver, and knows that the receiver's host vouches.
+    Follows = 2,
+    /// It does neither, or it ends.
+    Neither = 3,
+}
+
+impl Relation {
+    fn of(number: u64) -> Option<Self> {
+        let mut all = [Self::Leads, Self::Follows, Self::Neither].into_iter();
+        all.find(|relation| *relation as u64 == number)
+    }
 }
 
 const WALL: u8 = 1;
@@ -112,6 +133,7 @@ const MEMORY_ROOM: u8 = 34;
 const VOTER_MEMORY_FULL: u8 = 35;
 const FETCHED: [u8; 2] = [36, 37];
 const GENERATION: u8 = 38;
+const RELATION: u8 = 39;
 
 impl SenderInfo {
     /// Appends the facts to `bytes`; nothing if there are none.
@@ -156,6 +178,7 @@ impl SenderInfo {
             GENERATION,
             (self.generation > 0).then_some(self.generation.into()),
         );
+        put(RELATION, self.relation.map(|relation| relation as u64));
         for (tags, digest) in [(STATE, self.state), (AGREED, self.agreed)] {
             if let Some(StateDigest {
                 at,
@@ -179,7 +202,7 @@ impl SenderInfo {
         }
         let mut parts = Parts::default();
         fields::read(bytes, |tag, value| {
-            if tag > GENERATION {
+            if tag > RELATION {
                 return Some(false);
             }
             self.set(tag, fields::number(value)?, &mut parts)?;
@@ -238,6 +261,7 @@ impl SenderInfo {
             MEMORY_ROOM => self.memory_room = Some(number),
             VOTER_MEMORY_FULL => self.voter_memory_full = holds,
             GENERATION => self.generation = number.try_into().ok()?,
+            RELATION => self.relation = Relation::of(number),
             _ if among(&STATE) => parts.state[part(&STATE)] = Some(number),
             _ if among(&AGREED) => parts.agreed[part(&AGREED)] = Some(number),
             _ if among(&STORED_IN) => parts.stored_in[part(&STORED_IN)] = Some(number),
@@ -308,6 +332,7 @@ mod tests {
             voter_memory_full: true,
             fetched: Some((5, 256)),
             generation: 3,
+            relation: Some(Relation::Follows),
         }
     }
 
@@ -349,7 +374,7 @@ mod tests {
             &[32, 1, 1, 33, 1, 1],
             &[34, 0, 35, 1, 1],
             &[36, 1, 5, 37, 2, 0, 1],
-            &[38, 1, 3],
+            &[38, 1, 3, 39, 1, 2],
             &[12, 1, 9, 13, 1, 1, 14, 2, 1, 2],
             &[15, 1, 8, 16, 1, 2, 17, 0],
         ];

@@ -52,6 +52,8 @@ pub use logs::{
     FrameHeader, Greeting, InvalidName, LogDirectory, LogDisk, LogFrame, LogName, LogPeers,
     OpenedLogs, Pressure, SharedJournal, StoppedDirectory, on_grid,
 };
+#[doc(hidden)]
+pub use logs::{HostHeartbeats, HostTick};
 pub use repair::{Failure, NoRepair, Repairs, repair};
 pub use settings::{Environment, Settings};
 #[doc(hidden)]

@@ -200,6 +200,31 @@ impl Elector {
         }
     }
 
+    /// Records that the host of a peer was heard at the time `at`.
+    pub(crate) fn on_host_heard(&mut self, from: NodeId, at: Instant) {
+        if let Some(peer) = self.peer(from) {
+            peer.heard = peer.heard.max(Some(at));
+        }
+        if self.leader.is_some_and(|leader| leader.node == from) {
+            self.leader_heard = self.leader_heard.max(at);
+            self.since = self.since.max(at);
+        }
+    }
+
+    /// Lets a founder make the first bid now, or repeat its questions. The founding has shown that
+    /// the members hear each other.
+    pub(crate) fn hurry(&mut self, now: Instant) {
+        self.beat_due = now;
+        if self.highest == 0 {
+            self.patience = Duration::ZERO;
+            self.not_before = now;
+            for peer in &mut self.peers {
+                peer.heard = Some(now);
+                peer.hears_me = Some(now);
+            }
+        }
+    }
+
     pub(crate) fn last_heard(&self, id: NodeId) -> Option<Instant> {
         self.peers.iter().find(|peer| peer.id == id)?.heard
     }

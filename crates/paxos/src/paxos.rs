@@ -401,6 +401,32 @@ impl ReplicatedLog for Paxos {
         Some(sizes.phase_1.max(sizes.phase_2))
     }
 
+    fn heartbeat_interval(&self) -> Option<Duration> {
+        Some(self.config.heartbeat_interval)
+    }
+
+    fn on_host_heard(&mut self, peer: NodeId, at: Instant) {
+        self.elector.on_host_heard(peer, at);
+        if let Proposer::Leading(leading) = &mut self.proposer
+            && let Some(peer) = leading.peers.iter_mut().find(|one| one.id == peer)
+            && peer.answered.is_some()
+            && peer.counts()
+        {
+            peer.heard = peer.heard.max(at);
+            peer.answered = peer.answered.max(Some(at));
+        }
+    }
+
+    fn skip_heartbeat(&mut self, now: Instant) {
+        self.elector.beat_due = now + self.config.heartbeat_interval;
+    }
+
+    fn campaign_first(&mut self, now: Instant) {
+        if self.elector.leader.is_none() {
+            self.elector.hurry(now);
+        }
+    }
+
     fn too_far(&self) -> Option<Duration> {
         self.elector.too_far
     }

@@ -386,6 +386,26 @@ impl ReplicatedLog for PrimaryBackup {
         }
     }
 
+    fn heartbeat_interval(&self) -> Option<Duration> {
+        Some(self.config.heartbeat_interval)
+    }
+
+    fn on_host_heard(&mut self, peer: NodeId, at: Instant) {
+        if let Role::Backup(backup) = &mut self.role
+            && backup.leader == Some(peer)
+        {
+            backup.heard = backup.heard.max(at);
+        } else if let Some(peer) = self.peer_mut(peer) {
+            peer.heard = peer.heard.map(|heard| heard.max(at));
+        }
+    }
+
+    fn skip_heartbeat(&mut self, now: Instant) {
+        if let Role::Primary(primary) = &mut self.role {
+            primary.heartbeat_due = now + self.config.heartbeat_interval;
+        }
+    }
+
     fn on_round_trip(&mut self, peer: NodeId, trip: Duration) {
         self.note_round_trip(peer, trip);
     }

@@ -399,6 +399,35 @@ impl ReplicatedLog for Raft {
         }
     }
 
+    fn heartbeat_interval(&self) -> Option<Duration> {
+        Some(self.config.heartbeat_interval)
+    }
+
+    fn on_host_heard(&mut self, peer: NodeId, at: Instant) {
+        match &mut self.role {
+            Role::Follower(follower) if follower.leader == Some(peer) => self.timer.touch(at),
+            Role::Leader(leader) => {
+                let peer = leader.peers.iter_mut().find(|one| one.id == peer);
+                if let Some(peer) = peer.filter(|peer| peer.has_answered) {
+                    peer.hear(at.max(peer.heard));
+                }
+            }
+            Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {}
+        }
+    }
+
+    fn skip_heartbeat(&mut self, now: Instant) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.heartbeat_due = now + self.config.heartbeat_interval;
+        }
+    }
+
+    fn campaign_first(&mut self, now: Instant) {
+        if self.hard.vote.is_none() && self.known_leader().is_none() {
+            self.timer.restart(now, Duration::ZERO);
+        }
+    }
+
     fn too_far(&self) -> Option<Duration> {
         self.too_far
     }

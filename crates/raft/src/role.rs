@@ -157,7 +157,7 @@ impl Timer {
 
     /// Puts the election off.
     pub(crate) fn touch(&mut self, now: Instant) {
-        self.since = now;
+        self.since = self.since.max(now);
     }
 
     /// Begins a new wait between `least` and twice that. Members draw different lengths, so that they do not campaign in

@@ -432,7 +432,7 @@ impl<L: ReplicatedLog> ReplicatedLog for Linked<L> {
     forward_log!(log: status, configuration, peers, lease, chosen, held, is_sound, too_far, describe, on_sender,
         participate, disproves, disproved_by, write_ack, last_configuration, expect_snapshot, keep_offer, stored_with,
         rewritten_bytes,
-        largest_quorum);
+        largest_quorum, hosts);
 
     fn on_round_trip(&mut self, peer: NodeId, trip: Duration) {
         if let Some(index) = self.index(peer) {

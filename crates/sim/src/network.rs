@@ -68,6 +68,11 @@ impl Network {
         sent < self.dead[from][to]
     }
 
+    /// Returns a number that changes when the connection from one member to another is lost.
+    pub(crate) fn connection(&self, from: usize, to: usize) -> u64 {
+        self.dead[from][to].0
+    }
+
     /// Returns `true` if a fault keeps messages from passing between two members in either direction.
     pub(crate) const fn is_cut(&self, one: usize, other: usize) -> bool {
         (self.now.blocked[one] >> other | self.now.blocked[other] >> one) & 1 == 1

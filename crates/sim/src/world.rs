@@ -12,6 +12,7 @@
 //! | `process.rs`, `directory.rs` | start and end of processes, and of the logs of a host |
 //! | `journal.rs`, `snapshots.rs` | work of the threads that use the disk |
 //! | `messages.rs`, `stragglers.rs`, `connections.rs`, `admission.rs` | the ways of a message, and who may send one |
+//! | `heartbeats.rs` | heartbeats between hosts |
 //! | `clients.rs`, `orders.rs`, `operator.rs`, `programs.rs` | clients and operators |
 //! | `cluster/` | keepers that place the logs, with their own faults and invariants |
 //! | `faults.rs`, `phases.rs`, `checks.rs` | faults, their end, and the invariants |
@@ -25,6 +26,7 @@ mod directory;
 mod engine;
 mod faults;
 mod folders;
+mod heartbeats;
 mod host;
 mod io;
 mod journal;
@@ -179,6 +181,10 @@ enum Event {
     Journal(usize, u64, JournalStep),
     /// An event of the keeper in this process of this host.
     Keeper(usize, u64, KeeperEvent),
+    /// This process of this host sends its heartbeats.
+    HostTick(usize, u64),
+    /// The heartbeat of another host arrives there.
+    HostHeartbeat(usize, u64, heartbeats::HostHeartbeat),
     /// The host goes on with its task for a log.
     Tend(At),
     /// An event of this run of a log.
@@ -378,6 +384,8 @@ impl<'a> World<'a> {
     fn actor(&self, event: &Event) -> Option<usize> {
         match event {
             Event::Deliver { to: host, .. }
+            | Event::HostTick(host, _)
+            | Event::HostHeartbeat(host, ..)
             | Event::Journal(host, ..)
             | Event::Keeper(host, ..) => Some(*host),
             Event::Packet(connection, packet) => {
@@ -408,6 +416,10 @@ impl<'a> World<'a> {
             Event::Keeper(host, run, event) if self.hosts[host].run == run => {
                 self.on_keeper(host, event)?;
             }
+            Event::HostTick(host, run) if self.hosts[host].run == run => self.on_host_tick(host)?,
+            Event::HostHeartbeat(host, run, one) if self.hosts[host].run == run => {
+                self.on_host_heartbeat(host, &one)
+            }
             Event::Tend(at) => self.attempt(at, |this| this.tend(at))?,
             Event::Log(at, run, event) if self[at].run == run => {
                 self.attempt(at, |this| this.on_log_event(at, event))?;
@@ -436,6 +448,8 @@ impl<'a> World<'a> {
             Event::Phase => self.on_phase()?,
             // Their process has ended, or the faults have.
             Event::Journal(..)
+            | Event::HostTick(..)
+            | Event::HostHeartbeat(..)
             | Event::Keeper(..)
             | Event::Log(..)
             | Event::Begin(_)

@@ -441,6 +441,7 @@ impl ReplicatedLog for SwitchableLog {
         fn rewritten_bytes(&self) -> Option<u64>;
         fn last_configuration(&self) -> Option<Configuration>;
         fn write_ack(&self) -> WriteAck;
+        fn heartbeat_interval(&self) -> Option<Duration>;
         fn largest_quorum(&self) -> Option<usize>;
         fn chosen(&self, at: Position, bytes_max: u64) -> Option<Committed>;
         fn held(&self, at: Position, bytes_max: u64) -> Option<(Epoch, Batch)>;
@@ -454,6 +455,9 @@ impl ReplicatedLog for SwitchableLog {
     forward! {
         fn expect_snapshot(&mut self, snapshot: SnapshotMeta, configured: Option<(Position, Configuration)>);
         fn keep_offer(&mut self, snapshot: SnapshotMeta) -> bool;
+        fn on_host_heard(&mut self, peer: NodeId, at: Instant);
+        fn skip_heartbeat(&mut self, now: Instant);
+        fn campaign_first(&mut self, now: Instant);
         fn on_round_trip(&mut self, peer: NodeId, trip: Duration);
         fn on_sender(&mut self, now: Instant, from: NodeId, info: &SenderInfo);
     }

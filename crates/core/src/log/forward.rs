@@ -10,7 +10,7 @@ macro_rules! forward_log {
     ($log:tt) => {
         $crate::forward_log!($log: deadline, status, configuration, peers, lease, chosen, held, is_sound, links, on_round_trip,
             too_far, describe, on_sender, participate, disproves, disproved_by, write_ack, last_configuration, rewritten_bytes,
-            expect_snapshot, keep_offer, on_in_transit, stored_with, largest_quorum);
+            expect_snapshot, keep_offer, on_in_transit, stored_with, largest_quorum, hosts);
     };
     ($log:tt: $($method:ident),+ $(,)?) => {
         $($crate::forward_log!(@$method $log);)+
@@ -57,6 +57,23 @@ macro_rules! forward_log {
     (@peers $log:tt) => {
         fn peers(&self) -> Vec<$crate::PeerStatus> {
             $crate::ReplicatedLog::peers(&self.$log)
+        }
+    };
+    (@hosts $log:tt) => {
+        fn heartbeat_interval(&self) -> Option<::core::time::Duration> {
+            $crate::ReplicatedLog::heartbeat_interval(&self.$log)
+        }
+
+        fn on_host_heard(&mut self, peer: $crate::NodeId, at: $crate::Instant) {
+            $crate::ReplicatedLog::on_host_heard(&mut self.$log, peer, at);
+        }
+
+        fn skip_heartbeat(&mut self, now: $crate::Instant) {
+            $crate::ReplicatedLog::skip_heartbeat(&mut self.$log, now);
+        }
+
+        fn campaign_first(&mut self, now: $crate::Instant) {
+            $crate::ReplicatedLog::campaign_first(&mut self.$log, now);
         }
     };
     (@largest_quorum $log:tt) => {

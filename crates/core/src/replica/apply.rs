@@ -104,7 +104,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             time,
         } = run.batch.label();
         if time > self.state.bookkeeping.time {
-            self.take_digest(time);
+            self.take_digest(time, run.batch.is_noop());
             let book = &mut self.state.bookkeeping;
             book.time = time;
             book.sessions.expire(time);

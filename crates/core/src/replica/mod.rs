@@ -14,6 +14,7 @@
 //! | `health/` | slow disks and links, and the automatic leadership transfer away from them |
 //! | `log_time/` | the clock that decides when keys and sessions expire |
 //! | `comparison/` | digests that members compare, and the repair of a state that differs |
+//! | `rest/` | ticks and heartbeats that a log without work leaves out |
 //! | `seal.rs` | the change of a running log to another protocol |
 //!
 //! A driver calls [`Replica::step`] for each event and [`Replica::flush`] once for each iteration of its loop. `flush` gives every
@@ -75,6 +76,7 @@ pub use self::parcel::ReplicaMessage;
 pub use self::read::level::{ReadLevel, ReadOptions, ReadStamp, UnknownReadLevel};
 use self::read::rounds::Reads;
 pub use self::reserve::LastSegment;
+pub use self::rest::HostContact;
 use self::saves::Saves;
 #[doc(hidden)]
 pub use self::session::table::SessionLimits;
@@ -244,9 +246,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.serve(clock.now, out);
         self.relieve(clock.now, out);
         self.compare_states(clock, out);
+        self.follow_hosts(clock.now, out);
         if self.log_deadline().is_some_and(|due| due <= clock.now) {
             // The log holds proposals back for others that may follow. None will, in this iteration.
             self.step_log(clock.now, Input::Tick, out);
+            self.follow_hosts(clock.now, out);
         }
         self.disks.on_flushed(self.leading.status.last);
         self.announce_stored(out);
@@ -301,6 +305,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Fails every pending request, because the member stops.
     pub fn fail_pending(&mut self, out: &mut Effects<L, S>) {
+        self.take_leave(out);
         self.writes
             .abandon(|ticket, failure| out.push(Effect::Fail { ticket, failure }));
         self.reads
@@ -412,14 +417,17 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     ) {
         match output {
             Output::Persist { mark, record } => {
-                self.health.on_persist(now, mark);
+                self.measure_write(now, mark);
                 self.returning.written = mark;
                 out.push(Effect::Persist { mark, record });
             }
-            Output::Send { to, message } => self.notices.pass(now, to, message, |message| {
-                let parcel = ReplicaMessage::Log(message);
-                out.push(Effect::Send { to, parcel });
-            }),
+            Output::Send { to, message } => {
+                self.on_sending(now, &message);
+                self.notices.pass(now, to, message, |message| {
+                    let parcel = ReplicaMessage::Log(message);
+                    out.push(Effect::Send { to, parcel });
+                });
+            }
             Output::Commit(run) => {
                 self.time.on_committed(now, &run.batch);
                 let origin = run.batch.label().origin;

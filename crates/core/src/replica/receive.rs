@@ -39,6 +39,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if !self.on_sender(now, from, info, out) {
             return;
         }
+        self.on_relation(now, (from, info), &parcel);
         self.on_version(from, &parcel, info);
         self.on_digests(from, info, out);
         self.on_disks(now, from, info);
@@ -155,6 +156,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 .follows()
                 .filter(|_| matches!(parcel, ReplicaMessage::ReadAt { .. })),
             rests: self.rests(clock.now, parcel),
+            relation: self.relation_to(to),
             generation: self.generation(),
             ..SenderInfo::default()
         };

@@ -145,7 +145,19 @@ impl Disks {
                 || report.memory_room == Some(0)
                 || report.is_voter_memory_full
         };
-        self.is_full || self.memory_room == Some(0) || self.told.values().any(lacks)
+        self.lacks_own_space() || self.told.values().any(lacks)
+    }
+
+    #[inline]
+    pub(super) fn lacks_own_space(&self) -> bool {
+        self.is_full || self.memory_room == Some(0)
+    }
+
+    /// Takes the last report of `peer` as still true at the time `at`.
+    pub(super) fn on_host_heard(&mut self, peer: NodeId, at: Instant) {
+        if let Some(report) = self.told.get_mut(&peer) {
+            report.at = report.at.max(at);
+        }
     }
 
     pub(super) const fn on_proposed(&mut self, weight: u64) {

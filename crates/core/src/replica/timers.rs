@@ -22,7 +22,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         first.add(self.snapshots.deadline());
         first.add(self.serving.deadline());
         first.add(self.leading.orders.deadline());
-        first.add(self.leading.advance);
+        first.add(self.expiry_deadline());
+        first.add(self.vouching_deadline());
         first.add(self.comparison.deadline());
         first.add(self.promotions.deadline());
         first.add(self.version_deadline());
@@ -35,7 +36,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     pub(super) fn on_tick(&mut self, now: Instant, out: &mut Effects<L, S>) {
         self.snapshots.on_tick(now);
-        self.step_log(now, Input::Tick, out);
+        // Otherwise the flush decides whether the log needs the tick.
+        if !self.is_vouched_for() {
+            self.step_log(now, Input::Tick, out);
+        }
         for (to, message) in self.notices.overdue(now) {
             let parcel = ReplicaMessage::Log(message);
             out.push(Effect::Send { to, parcel });

@@ -23,6 +23,12 @@ pub struct EngineConfig {
     /// Memory that the entries of a record take beside their weight, in bytes.
     #[doc(hidden)]
     pub record_overhead: u64,
+    /// `true` if the driver has [`Io::vouch`](super::Io::vouch) and [`Io::contact`](super::Io::contact).
+    #[doc(hidden)]
+    pub has_host: bool,
+    /// `true` if the member campaigns as soon as it has founded the log.
+    #[doc(hidden)]
+    pub leads_first: bool,
 }
 
 impl EngineConfig {
@@ -35,6 +41,8 @@ impl EngineConfig {
             shares: Shares::Nothing,
             may_be_slow: false,
             record_overhead: 0,
+            has_host: false,
+            leads_first: false,
         }
     }
 }

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use quorate_core::{
-    AutoPromotionProgress, Clock, Configuration, Effect, Encoded, Event, Halted, Instant,
-    LinkEvent, Mark, NodeId, Position, ReadStamp, Replica, ReplicatedLog, Report, RequestError,
-    SenderInfo, SessionId, StateMachine, Ticket, Timestamp, TransferProgress, TransferReason,
+    AutoPromotionProgress, Clock, Configuration, Effect, Encoded, Event, Halted, HostContact,
+    Instant, LinkEvent, Mark, NodeId, Position, ReadStamp, Replica, ReplicatedLog, Report,
+    RequestError, SenderInfo, SessionId, StateMachine, Ticket, Timestamp, TransferProgress,
+    TransferReason,
 };
 use quorate_journal::JournalRecord;
 
@@ -76,6 +77,16 @@ pub trait Io {
     /// Returns `false` if other logs are busy on the same connections.
     fn is_alone(&self) -> bool {
         true
+    }
+
+    /// Lets the host send heartbeats to that of `peer`, at least at this `interval`.
+    #[doc(hidden)]
+    fn vouch(&mut self, _now: Instant, _peer: NodeId, _interval: Duration) {}
+
+    /// Returns the contact with the host of `peer`.
+    #[doc(hidden)]
+    fn contact(&mut self, _now: Instant, _peer: NodeId) -> Option<HostContact> {
+        None
     }
 
     /// Notes that the replica holds this many bytes, and returns the demands of the host. Only a

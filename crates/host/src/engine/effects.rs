@@ -98,6 +98,9 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         } else {
             self.replica.sender_info(clock, to, message)
         };
+        if let Some(interval) = self.replica.vouching_interval(&info) {
+            io.vouch(clock.now, to, interval);
+        }
         io.send(Outgoing {
             to,
             is_bulk,

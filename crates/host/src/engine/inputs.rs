@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::{
-    Change, Clock, EntryPage, Event, Generation, Mark, MissingEntries, NodeId, Position,
+    Change, Clock, EntryPage, Event, Generation, Life, Mark, MissingEntries, NodeId, Position,
     ReadOptions, ReplicaMessage, ReplicatedLog, ReplicationMode, Restored, SenderInfo, SessionCall,
     SessionId, SnapshotMeta, StateMachine, Ticket,
 };
@@ -126,6 +126,10 @@ pub enum Notice<S> {
         /// The entries. `None` if one is not on disk.
         page: Option<EntryPage>,
     },
+    /// This run of a peer has just been accepted, or its host is among those that have
+    /// [changed](crate::HostTick::changed).
+    #[doc(hidden)]
+    ContactChanged(NodeId, Life),
 }
 
 /// Request of a client or an operator. The driver chooses the ticket, which the answer repeats.
@@ -309,9 +313,25 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
                 return;
             }
             Notice::RecordsDamaged => return self.replace_records(clock),
-            Notice::Founded => return self.replica.found(clock.now),
+            Notice::Founded => return self.on_founded(clock),
+            Notice::ContactChanged(peer, life) => {
+                self.campaign_first(clock);
+                return (self.replica).on_contact_changed(peer, life, &mut self.effects);
+            }
         };
         self.step(clock, event, driver);
+    }
+
+    fn on_founded(&mut self, clock: Clock) {
+        self.replica.found(clock.now);
+        self.awaits_first_leader = self.config.leads_first;
+        self.campaign_first(clock);
+    }
+
+    fn campaign_first(&mut self, clock: Clock) {
+        if self.awaits_first_leader {
+            self.replica.campaign_first(clock.now);
+        }
     }
 
     fn on_request(&mut self, clock: Clock, request: Request, driver: &mut impl Driver<L, S>) {

@@ -71,6 +71,8 @@ pub struct Engine<L: ReplicatedLog, S: StateMachine> {
     keeps_machine: bool,
     /// Time at which the replica is told that its snapshot failed, which delays the next attempt.
     snapshot_failed_at: Option<Instant>,
+    /// `true` from the founding by a member that [leads first](EngineConfig::leads_first), until there is a leader.
+    awaits_first_leader: bool,
     /// Last log index at the start.
     recovered_last: Position,
     /// Last reading of the monotonic clock.
@@ -110,7 +112,11 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         if config.durability != Durability::Memory {
             replica.share_entries();
         }
+        if config.has_host {
+            replica.rely_on_hosts();
+        }
         Self {
+            awaits_first_leader: false,
             recovered_last: replica.log().status().last,
             replica,
             effects: Vec::new(),
@@ -194,6 +200,12 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         self.replica.set_crowded(is_crowded);
         self.sharing.on_turn(clock.now);
 
+        if self.config.has_host {
+            let io = driver.io();
+            self.replica
+                .hear_hosts(clock.now, &mut |peer| io.contact(clock.now, peer));
+            self.awaits_first_leader &= self.replica.status().leader.is_none();
+        }
         self.take_inputs(clock, accepting, inputs, driver)?;
         self.hold_requests(clock.now, has_requests && is_crowded);
         self.tick_if_due(clock, driver);
@@ -254,11 +266,15 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         self.replica
     }
 
-    /// Fails all requests that the replica has taken.
+    /// Fails all requests that the replica has taken, and tells the peers that rely on its host.
     pub fn fail_pending(&mut self, driver: &mut impl Driver<L, S>) {
         self.effects.clear();
         self.replica.fail_pending(&mut self.effects);
-        self.perform_effects(driver.io().clock(), driver);
+        let clock = driver.io().clock();
+        self.perform_effects(clock, driver);
+        if self.config.has_host {
+            driver.io().flush(clock.now);
+        }
     }
 
     fn step(&mut self, clock: Clock, event: Event<L::Message>, driver: &mut impl Driver<L, S>) {

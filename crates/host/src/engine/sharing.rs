@@ -25,6 +25,8 @@ pub(super) struct Sharing {
     pub(super) takes_entries: bool,
     /// Time until which requests wait in their queue.
     pub(super) holds_until: Option<Instant>,
+    /// `true` while the log need not wake to look at its pressure.
+    is_spared: bool,
     replacing_until: Instant,
     /// Last deadline of the event loop.
     deadline: Instant,
@@ -41,6 +43,7 @@ impl Sharing {
         Self {
             takes_entries: true,
             holds_until: None,
+            is_spared: false,
             replacing_until: Instant::ZERO,
             deadline: Instant::ZERO,
             wake: Instant::ZERO,
@@ -74,6 +77,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         let pressure = io.pressure(Pressure::held_by(&self.replica) + overhead);
         self.sharing.takes_entries = pressure.takes_entries(&self.replica);
         let is_replacing = now < self.sharing.replacing_until;
+        self.sharing.is_spared = pressure.is_spared && !is_replacing;
         if let Some(bytes) = is_replacing.then_some(0).or(pressure.shrinks) {
             self.replica.shrink_log(now, bytes, &mut self.effects);
         }
@@ -108,7 +112,11 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             return deadline;
         }
         let latest = self.now + Pressure::INTERVAL;
-        let deadline = deadline.map_or(latest, |deadline| deadline.min(latest));
+        let deadline = match deadline {
+            Some(deadline) if self.sharing.is_spared && self.replica.is_resting() => deadline,
+            Some(deadline) => deadline.min(latest),
+            None => latest,
+        };
         if self.config.shares == Shares::Memory {
             return Some(deadline);
         }

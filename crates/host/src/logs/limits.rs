@@ -15,10 +15,12 @@ pub struct Pressure {
     pub shrinks: Option<u64>,
     /// `true` if the log refuses the commands of its clients, and queues one message with entries at a time.
     pub refuses: bool,
+    /// `true` if it holds so little that it has no demands to expect, whatever the others hold.
+    pub(crate) is_spared: bool,
 }
 
 impl Pressure {
-    /// Longest time between two looks of a log at its pressure.
+    /// Longest time between two looks of a log at its pressure, unless it rests and holds less than its share.
     ///
     /// An idle log without peers has no timer, and a refused command does not wake it. It would never shrink.
     pub const INTERVAL: Duration = Duration::from_secs(1);
@@ -35,6 +37,7 @@ impl Pressure {
             // A member that died while it fetched a snapshot must not keep the log refusing.
             shrinks: shrinks.then(|| if refuses { 0 } else { budget / 8 / logs }),
             refuses,
+            is_spared: own <= budget / 4 / logs.max(1),
         }
     }
 

@@ -9,6 +9,7 @@
 //! | `disk.rs`, `directory.rs` | one directory |
 //! | `journal.rs`, `envelope.rs` | one journal |
 //! | `peers.rs`, `frame.rs` | the connections to each other host |
+//! | `heartbeats.rs` | the proof that the host lives |
 //! | `limits.rs` | the memory budget and the timers |
 //!
 //! `salvage.rs` decides which logs a damaged journal has hit. `removal.rs` deletes a log, and keeps the mark of one
@@ -19,6 +20,7 @@ mod directory;
 mod disk;
 mod envelope;
 mod frame;
+mod heartbeats;
 mod journal;
 mod limits;
 mod moving;
@@ -33,6 +35,7 @@ mod tests;
 pub use self::directory::{LogDirectory, OpenedLogs};
 pub use self::disk::LogDisk;
 pub use self::frame::{FrameHeader, Greeting, LogFrame};
+pub use self::heartbeats::{HostHeartbeats, HostTick};
 pub use self::journal::SharedJournal;
 pub use self::limits::{Pressure, on_grid};
 pub use self::name::{InvalidName, LogName};

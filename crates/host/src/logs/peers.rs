@@ -111,6 +111,13 @@ impl<T> LogPeers<T> {
         })
     }
 
+    /// Returns the start number of a member, if the admission has accepted it.
+    #[doc(hidden)]
+    pub fn run_of(&self, member: NodeId) -> Option<Life> {
+        let peer = self.peers.get(&member).filter(|peer| peer.is_member)?;
+        Some(peer.accepted?.0)
+    }
+
     /// Returns a `message` of `bytes` bytes if the replica may get it now. Otherwise it is dropped, or
     /// returned by a later [`Self::on_outcome`].
     pub fn on_message(
@@ -209,9 +216,7 @@ impl<T> LogPeers<T> {
     pub fn greetings(&mut self, now: Instant) -> Vec<(NodeId, Bytes)> {
         let (mut frames, reminds) = (Vec::new(), self.reminder <= now);
         if reminds {
-            // At the same time for all logs of the host.
-            let period = PAUSE.1.as_nanos() as u64;
-            self.reminder = Instant::from_nanos((now.as_nanos() + 1).next_multiple_of(period));
+            self.reminder = Self::next_reminder(now);
         }
         for (id, peer) in self.peers.iter_mut() {
             if reminds && !std::mem::take(&mut peer.is_heard) {
@@ -249,6 +254,28 @@ impl<T> LogPeers<T> {
             asked.or(peer.is_member.then_some(self.reminder))
         };
         self.peers.values().filter_map(due).min()
+    }
+
+    /// Does the same for a driver that calls [`Self::greetings`] of all logs at each [`Self::next_reminder`].
+    #[doc(hidden)]
+    pub fn next_question(&self) -> Option<Instant> {
+        let asked = self
+            .peers
+            .values()
+            .filter(|peer| peer.is_asked(self.serial));
+        asked.map(|peer| peer.next.0).min()
+    }
+
+    /// Returns the time at which all logs of a host greet their silent members next.
+    #[doc(hidden)]
+    pub const fn next_reminder(now: Instant) -> Instant {
+        Instant::from_nanos((now.as_nanos() + 1).next_multiple_of(PAUSE.1.as_nanos() as u64))
+    }
+
+    /// Returns `true` if [`Self::next_greeting`] has one.
+    #[doc(hidden)]
+    pub fn has_greeting(&self) -> bool {
+        self.peers.values().any(|peer| peer.greeting.is_some())
     }
 
     /// Returns the state of a peer. At the limit, a new one takes the place of one that is no member.

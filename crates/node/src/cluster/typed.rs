@@ -152,6 +152,7 @@ impl Program for Typed {
                 timing,
                 Arc::<Factory>::clone(&factory),
             );
+            log.first_leader = opening.voters.first().copied();
             log.label = Some(opening.name);
             log.reserve = if id == CopyId::CATALOG {
                 LastReserve::Owns

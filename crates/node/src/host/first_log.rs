@@ -86,6 +86,7 @@ impl Root {
         settings.may_found = self.may_found;
         LogParts {
             reserve: LastReserve::Absent,
+            leads_first: false,
             config,
             settings,
             bandwidth: self.bandwidth.clone(),

@@ -24,6 +24,8 @@ pub struct LogConfig<S: StateMachine> {
     pub(crate) label: Option<String>,
     pub(super) draws_sessions: bool,
     pub(crate) reserve: LastReserve,
+    /// Founder that campaigns without waiting for an election timeout.
+    pub(crate) first_leader: Option<NodeId>,
 }
 
 impl<S: StateMachine> LogConfig<S> {
@@ -62,6 +64,7 @@ impl<S: StateMachine> LogConfig<S> {
             label: None,
             draws_sessions: false,
             reserve: LastReserve::Absent,
+            first_leader: None,
         }
     }
 
@@ -80,6 +83,7 @@ impl<S: StateMachine> LogConfig<S> {
             label: None,
             draws_sessions: false,
             reserve: LastReserve::Absent,
+            first_leader: None,
         }
     }
 

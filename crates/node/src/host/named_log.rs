@@ -52,6 +52,7 @@ impl NamedLog {
         };
         LogParts {
             reserve: LastReserve::Absent,
+            leads_first: false,
             config,
             settings,
             clocks: this.shared.clocks,
@@ -113,7 +114,7 @@ impl Peers for NamedLog {
             (self.name.clone(), identity.life),
             (inbox, Arc::clone(&self.memory)),
             verifier,
-            (shared.transport.clone(), shared.clocks),
+            shared.transport.clone(),
         );
         Box::pin(std::future::ready(Ok(Connected {
             connections: Arc::new(route),

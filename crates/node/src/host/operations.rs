@@ -289,6 +289,7 @@ impl State {
             let supervision = log.supervision;
             let draws_sessions = log.draws_sessions;
             let reserve = log.reserve;
+            let first_leader = log.first_leader;
             let (config, program) = log.apply(lock(&self.config).clone());
             let _head = match named {
                 Some(_) => None,
@@ -312,6 +313,7 @@ impl State {
             let mut parts = parts.await?;
             parts.settings.draws_sessions = draws_sessions;
             parts.reserve = reserve;
+            parts.leads_first = first_leader == Some(parts.config.id);
             let _permit = self.openings.acquire().await;
             if is_new {
                 self.shared().await?.router.await_decisions().await;

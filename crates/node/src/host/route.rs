@@ -1,6 +1,7 @@
 //! The way of frames between the shared connections and each log. [`LogPeers`] makes the decisions.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
@@ -9,14 +10,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{Life, NodeId};
-use quorate_host::{Greeting, LogFrame, LogName, LogPeers, Outcome};
-use quorate_transport::{CredentialVerifier, Frame, Lane, Received, Sink, Transport, Verdict};
+use quorate_host::{Greeting, HostHeartbeats, LogFrame, LogName, LogPeers, Outcome};
+use quorate_transport::{
+    ConnectionId, CredentialVerifier, Frame, Lane, Received, Sink, Transport, Verdict,
+};
 use tokio::sync::{Notify, Semaphore, mpsc};
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 use tracing::{Instrument, Span};
 
 use crate::log::admission::Verifier;
-use crate::log::parts::{Addressing, Connections, Frames};
+use crate::log::parts::{Addressing, Alert, Alerts, Connections, Frames};
 use crate::log::peer_inbox::Inbox;
 use crate::runtime::BoxFuture;
 use crate::runtime::clock::Clocks;
@@ -30,6 +34,8 @@ const DECISIONS_MAX: usize = 4;
 /// Shortest time between the ticks of any two admissions. Each needs a thread, and thousands may wait for their founders.
 const TICK_GAP: Duration = Duration::from_millis(4);
 
+/// Number of logs whose reminders leave together. Those of thousands would fill the lane.
+const REMINDERS_MAX: usize = 128;
 /// Size below which a message with entries is copied, in bytes. It is a slice of a read buffer of
 /// twice that size, which a quiet log would keep alive long after its busy neighbours.
 const COPIED_BYTES: usize = 32 << 10;
@@ -39,10 +45,13 @@ pub(super) const FOR_HOST: u8 = 128;
 
 /// Receiver of all frames on the shared connections.
 pub(crate) struct Router {
-    routes: RwLock<HashMap<LogName, Arc<Route>>>,
+    /// The hasher is fixed, so that a simulation can repeat their order.
+    routes: RwLock<HashMap<LogName, Arc<Route>, BuildHasherDefault<DefaultHasher>>>,
     /// Queue of the frames for the host itself, once somebody reads them.
     pub(super) mailbox: OnceLock<mpsc::Sender<(NodeId, Bytes)>>,
     pub(crate) dropped: AtomicU64,
+    clocks: Clocks,
+    hosts: Mutex<HostHeartbeats<ConnectionId>>,
     gather: Gather,
     decisions: Semaphore,
     /// Latest time that an admission was given for its next tick.
@@ -53,10 +62,11 @@ pub(crate) struct Router {
 struct Route {
     name: LogName,
     router: Arc<Router>,
-    /// Messages enter the inbox under this lock, which keeps them in order.
+    /// Messages enter the inbox and greetings leave under this lock, which keeps them in order.
     peers: Mutex<LogPeers<(Lane, Bytes)>>,
     inbox: Arc<dyn Inbox>,
     memory: Arc<Share>,
+    alerts: Alerts,
     /// Held from a decision of the admission until `peers` has followed it.
     deciding: Mutex<()>,
     changed: Notify,
@@ -70,8 +80,10 @@ pub(crate) struct RouteConnections {
 }
 
 impl Router {
-    pub(crate) fn new() -> Arc<Self> {
+    pub(crate) fn new(clocks: Clocks) -> Arc<Self> {
         Arc::new(Self {
+            clocks,
+            hosts: Mutex::default(),
             routes: RwLock::default(),
             mailbox: OnceLock::new(),
             dropped: AtomicU64::new(0),
@@ -87,7 +99,7 @@ impl Router {
         (name, life): (LogName, Life),
         (inbox, memory): (Arc<dyn Inbox>, Arc<Share>),
         verifier: &Arc<Verifier>,
-        (transport, clocks): (Transport, Clocks),
+        transport: Transport,
     ) -> RouteConnections {
         let route = Arc::new(Route {
             peers: Mutex::new(LogPeers::new(name.clone(), life, verifier.show(None))),
@@ -95,13 +107,14 @@ impl Router {
             router: Arc::clone(self),
             inbox,
             memory,
+            alerts: Arc::clone(&verifier.alerts),
             deciding: Mutex::default(),
             changed: Notify::new(),
             is_closed: AtomicBool::new(false),
         });
         let mut routes = self.routes.write().unwrap_or_else(PoisonError::into_inner);
         routes.insert(name, Arc::clone(&route));
-        let greeting = Arc::clone(&route).greet(Arc::clone(verifier), transport.clone(), clocks);
+        let greeting = Arc::clone(&route).greet(Arc::clone(verifier), transport.clone());
         spawn(greeting.in_current_span());
         RouteConnections { route, transport }
     }
@@ -109,6 +122,45 @@ impl Router {
     /// Lets the decisions go first that wait now. So foundings that have begun end before many others begin.
     pub(crate) async fn await_decisions(&self) {
         drop(self.decisions.acquire().await);
+    }
+
+    /// Sends the heartbeats of this host, and wakes the logs whose contacts change. Never returns.
+    pub(crate) async fn send_heartbeats(&self, transport: &Transport) {
+        loop {
+            let connection = |to| transport.connection(to, Lane::Control);
+            let tick = lock(&self.hosts).tick(self.clocks.now(), connection);
+            for (to, heartbeat) in tick.heartbeats {
+                // The next one follows.
+                let _ = transport.send(to, Frame::new(Lane::Control, heartbeat));
+            }
+            for host in tick.changed {
+                for route in self.all_routes() {
+                    route.tell_of_contact(&lock(&route.peers), host);
+                }
+            }
+            let interval = lock(&self.hosts).interval();
+            sleep(interval).await;
+        }
+    }
+
+    /// Greets the silent members of all logs, which would each need a timer for that. Never returns.
+    pub(crate) async fn send_reminders(&self, transport: &Transport) {
+        loop {
+            let now = self.clocks.now();
+            sleep(LogPeers::<()>::next_reminder(now).since(now)).await;
+            for some in self.all_routes().chunks(REMINDERS_MAX) {
+                for route in some {
+                    route.queue_greetings(transport);
+                }
+                transport.flush_all();
+                yield_now().await;
+            }
+        }
+    }
+
+    fn all_routes(&self) -> Vec<Arc<Route>> {
+        let routes = self.routes.read().unwrap_or_else(PoisonError::into_inner);
+        routes.values().cloned().collect()
     }
 
     /// Writes what logs have queued, once all that are ready have had their turn. Never returns.
@@ -128,11 +180,17 @@ impl Sink for Router {
     ) -> Poll<ControlFlow<()>> {
         if let Some(Received {
             from,
+            life,
             lane,
             payload,
             ..
         }) = slot.take()
         {
+            if lane == Lane::Control
+                && lock(&self.hosts).on_frame(self.clocks.now(), from, life, &payload)
+            {
+                return Poll::Ready(ControlFlow::Continue(()));
+            }
             if let (Some(&FOR_HOST), Some(mailbox)) = (payload.first(), self.mailbox.get()) {
                 // Such messages are repeated.
                 let _ = mailbox.try_send((from, payload.slice(1..)));
@@ -180,6 +238,10 @@ impl Connections for RouteConnections {
         self.route.router.gather.is_alone(self.route.id())
     }
 
+    fn host(&self) -> Option<&Mutex<HostHeartbeats<ConnectionId>>> {
+        Some(&self.route.router.hosts)
+    }
+
     fn set_members(&self, members: &mut dyn Iterator<Item = NodeId>) {
         lock(&self.route.peers).set_members(members);
         self.route.changed.notify_one();
@@ -222,10 +284,37 @@ impl Route {
         outcome.changed = verdict.renewed.is_some();
         let credentials = verifier.show(None);
         let mut peers = lock(&self.peers);
-        for (from, (lane, payload)) in peers.on_outcome(met, &outcome, credentials) {
+        let new = met.filter(|(id, greeting)| peers.run_of(*id) != Some(greeting.life()));
+        let released = peers.on_outcome(met, &outcome, credentials);
+        if let Some((id, _)) = new {
+            self.tell_of_contact(&peers, id);
+        }
+        for (from, (lane, payload)) in released {
             self.deliver(from, lane, payload);
         }
         self.changed.notify_one();
+    }
+
+    fn tell_of_contact(&self, peers: &LogPeers<(Lane, Bytes)>, peer: NodeId) {
+        if let Some(life) = peers.run_of(peer) {
+            (self.alerts)(Alert::ContactChanged(peer, life));
+        }
+    }
+
+    /// Queues the greetings that are due. Returns `true` if there were any.
+    fn queue_greetings(&self, transport: &Transport) -> bool {
+        let mut peers = lock(&self.peers);
+        if self.is_closed.load(Ordering::Relaxed) {
+            return false;
+        }
+        let due = peers.greetings(self.router.clocks.now());
+        let has_any = !due.is_empty();
+        for (to, greeting) in due {
+            let connection = transport.connection(to, Lane::Control);
+            // It is repeated.
+            let _ = transport.queue(connection, to, Frame::new(Lane::Control, greeting));
+        }
+        has_any
     }
 
     /// Ends the run. No further frame reaches it.
@@ -249,7 +338,12 @@ impl Route {
                     return self.deliver(from, lane, payload);
                 }
             }
-            LogFrame::Greeting(greeting) => peers.on_greeting(from, greeting),
+            LogFrame::Greeting(greeting) => {
+                peers.on_greeting(from, greeting);
+                if !peers.has_greeting() {
+                    return;
+                }
+            }
             _ => {}
         }
         self.changed.notify_one();
@@ -271,23 +365,16 @@ impl Route {
         }
     }
 
-    /// Passes greetings to the admission and sends those of this log, until the run ends. No other task
-    /// sends any, so they stay in order.
-    async fn greet(self: Arc<Self>, verifier: Arc<Verifier>, transport: Transport, clocks: Clocks) {
+    /// Passes greetings to the admission and sends those of this log, until the run ends.
+    async fn greet(self: Arc<Self>, verifier: Arc<Verifier>, transport: Transport) {
         while !self.is_closed.load(Ordering::Relaxed) {
-            let now = clocks.now();
-            let (due, arrived, deadline) = {
-                let mut peers = lock(&self.peers);
-                (
-                    peers.greetings(now),
-                    peers.next_greeting(),
-                    peers.deadline(),
-                )
-            };
-            for (to, greeting) in due {
-                // It is repeated.
-                let _ = transport.send(to, Frame::new(Lane::Control, greeting));
+            if self.queue_greetings(&transport) {
+                self.router.gather.on_queued();
             }
+            let (arrived, deadline) = {
+                let mut peers = lock(&self.peers);
+                (peers.next_greeting(), peers.next_question())
+            };
             if let Some((from, greeting)) = arrived {
                 let _permit = self.router.decisions.acquire().await;
                 let (this, verifier, span) =
@@ -306,7 +393,7 @@ impl Route {
                     return;
                 }
             } else {
-                let wait = deadline.map(|at| at.since(now));
+                let wait = deadline.map(|at| at.since(self.router.clocks.now()));
                 tokio::select! {
                     () = self.changed.notified() => {}
                     () = sleep(wait.unwrap_or_default()), if wait.is_some() => {}

@@ -79,7 +79,8 @@ impl SharedParts {
             Ok::<_, JournalError>((SharedWriter::start(opened, failure)?, identity, cluster))
         });
         let (journal, identity, cluster) = opening.await?;
-        let (journal, router, clocks) = (Arc::new(journal), Router::new(), Clocks::new());
+        let clocks = Clocks::new();
+        let (journal, router) = (Arc::new(journal), Router::new(clocks));
         let checker = FileChecker::start().map_err(StartError::Thread)?;
         let mut bound = transport_config(config);
         (bound.incarnation, bound.life) = identity;
@@ -115,6 +116,8 @@ impl SharedParts {
             tokio::select! {
                 () = tend(&parts.0, &parts.1, clocks, stopped) => {}
                 () = parts.2.flush(&parts.3) => {}
+                () = parts.2.send_heartbeats(&parts.3) => {}
+                () = parts.2.send_reminders(&parts.3) => {}
                 () = parts.0.flush() => {}
             }
         };

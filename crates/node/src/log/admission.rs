@@ -45,7 +45,7 @@ pub(crate) struct Verifier {
     pub(crate) contacts: Contacts,
     /// Result of [`Admission::is_repaired`].
     pub(crate) is_repaired: AtomicBool,
-    alerts: Alerts,
+    pub(crate) alerts: Alerts,
     clocks: Clocks,
 }
 

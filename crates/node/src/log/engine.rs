@@ -6,7 +6,7 @@ use std::task::Context;
 use quorate_core::{
     Configuration, Instant, Life, Mark, NodeId, Position, ReplicatedLog, StateMachine, StateNote,
 };
-use quorate_host::engine::{Accepting, CopyStatus, End, Engine, EngineConfig, Inputs};
+use quorate_host::engine::{Accepting, CopyStatus, End, Engine, EngineConfig, Inputs, Shares};
 use quorate_host::{Admission, LoadedState, RecoveryError, Store, View};
 use quorate_journal::{Journal, SnapshotStore};
 use quorate_transport::Lane;
@@ -137,6 +137,8 @@ fn recover<L: ReplicatedLog + Send + 'static, S: StateMachine>(
     replica.store_entries(ENTRIES_PERCENT);
     let mut engine = EngineConfig::new(budget);
     (engine.limits, engine.shares) = (config.pace, parts.shares);
+    engine.has_host = parts.shares == Shares::MemoryAndConnections;
+    engine.leads_first = parts.leads_first;
     engine.may_be_slow = may_be_slow;
     engine.record_overhead = RECORD_OVERHEAD;
     engine.durability = config.journal.durability;

@@ -81,6 +81,9 @@ impl<S: StateMachine> Queues<S> {
                     io.notes.participation = Participation::Full;
                     Notice::Founded
                 }
+                News::Alert(Alert::ContactChanged(peer, life)) => {
+                    Notice::ContactChanged(peer, life)
+                }
                 News::Alert(Alert::End(stopped)) => return Err(stopped),
             });
         }

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_core::{
-    Clock, Health, Instant, LastSegment, Mark, Participation, Position, Report, SenderInfo,
-    SnapshotMeta, TransferProgress, TransferReason,
+    Clock, Health, HostContact, Instant, LastSegment, Mark, NodeId, Participation, Position,
+    Report, SenderInfo, SnapshotMeta, TransferProgress, TransferReason,
 };
 use quorate_host::engine::{Accepting, Counters, End, Io, Outgoing, Update};
 use quorate_host::{Pressure, Standing};
@@ -23,7 +23,8 @@ use crate::log::stages::Stages;
 use crate::log::status::Published;
 use crate::runtime::clock::Clocks;
 use crate::runtime::headroom::FreeSpace;
-use crate::runtime::heartbeats::Heartbeats;
+use crate::runtime::heartbeats::{Heartbeats, WORD};
+use crate::runtime::lock;
 use crate::runtime::memory::{Part, Share};
 use crate::runtime::tasks::leave_worker;
 
@@ -146,7 +147,10 @@ impl Io for LogIo {
             encoded.head = header.wrap(name, &encoded.head);
         }
         let frame = Frame::of(lane, encoded);
-        if let Some(kind) = message.heartbeat_kind {
+        if let Some(kind) = message
+            .heartbeat_kind
+            .or(message.info.relation.map(|_| WORD))
+        {
             let sent = (connection, &frame);
             self.heartbeats.on_sent((to, kind), message.now, sent);
         }
@@ -162,6 +166,16 @@ impl Io for LogIo {
 
     fn is_alone(&self) -> bool {
         self.connections.is_alone()
+    }
+
+    fn vouch(&mut self, now: Instant, peer: NodeId, interval: Duration) {
+        if let Some(host) = self.connections.host() {
+            lock(host).vouch(now, peer, interval);
+        }
+    }
+
+    fn contact(&mut self, now: Instant, peer: NodeId) -> Option<HostContact> {
+        lock(self.connections.host()?).contact(now, peer)
     }
 
     fn pressure(&mut self, held_bytes: u64) -> Pressure {

@@ -1,12 +1,12 @@
 //! Parts that a log gets from its host when it is opened. Each is the log's own, or shared.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_core::{Incarnation, Life, Mark, NodeId};
 use quorate_handoff::Observer;
 use quorate_host::engine::Shares;
-use quorate_host::{FrameHeader, LogName, RecoveryError, Settings, Store};
+use quorate_host::{FrameHeader, HostHeartbeats, LogName, RecoveryError, Settings, Store};
 use quorate_journal::{Journal, JournalError, JournalRecord, JournalThread, Keep, StreamId};
 use quorate_transport::{ConnectionId, Frame, Transport, Verdict};
 use tokio::sync::Semaphore;
@@ -35,6 +35,8 @@ pub(crate) struct LogParts {
     pub(crate) memory: Option<Counted>,
     pub(crate) shares: Shares,
     pub(crate) reserve: LastReserve,
+    /// `true` if the member campaigns as soon as it has founded the log.
+    pub(crate) leads_first: bool,
     /// Limit for sending snapshots that it shares with other logs.
     pub(crate) bandwidth: Option<Arc<Bandwidth>>,
     pub(crate) clocks: Clocks,
@@ -83,6 +85,8 @@ pub(crate) enum Alert {
     RecordsDamaged,
     /// The member has founded its cluster.
     Founded,
+    /// This run of a peer may have missed messages, or its host has fallen silent.
+    ContactChanged(NodeId, Life),
     /// The member has to end.
     End(StopReason),
 }
@@ -204,6 +208,11 @@ pub(crate) trait Connections: Send + Sync {
     /// Returns `false` if other logs are busy on the same connections.
     fn is_alone(&self) -> bool {
         true
+    }
+
+    /// Returns the heartbeats of the host, if it vouches for the log.
+    fn host(&self) -> Option<&Mutex<HostHeartbeats<ConnectionId>>> {
+        None
     }
 
     /// Notes the other members of the configuration in force.

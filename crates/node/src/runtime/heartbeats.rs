@@ -22,8 +22,11 @@ use crate::runtime::lock;
 
 /// Interval of the repetitions.
 const EVERY: Duration = Duration::from_millis(50);
-/// Age from which on a heartbeat is not repeated, because the member has a new role since.
-const OLD: Duration = Duration::from_secs(2);
+/// Age from which on a heartbeat is not repeated, because the member has a new role since. A log that rests sends a
+/// message every 3 s.
+const OLD: Duration = Duration::from_secs(4);
+/// Kind of any other message that tells the relation to its receiver. It may have stood for all recent heartbeats.
+pub(crate) const WORD: u8 = u8::MAX;
 /// Time after which a command counts as stuck. Heartbeats then end, and another member can lead.
 const LONGEST: Duration = Duration::from_secs(60);
 /// Number of repetitions from which on a call counts as slow. Time would also count a paused process.
@@ -225,6 +228,8 @@ impl Shared {
         lock(&self.slow).on_repeat(since, now);
         let mut sent = self.sent();
         sent.retain(|heartbeat| since.since(heartbeat.at) < OLD);
+        // The last one has the present relation.
+        sent.sort_by_key(|heartbeat| heartbeat.at);
         let frame = |one: &Heartbeat| (one.to, one.connection, one.frame.clone());
         Some(sent.iter().map(frame).collect())
     }

@@ -56,6 +56,8 @@ const RARE: &[&str] = &[
     "a log kept its records in a damaged journal",
     "a log refused commands under pressure",
     "a log rested",
+    "a log rested while hosts vouched",
+    "a copy took its word back",
     "a log shrank under pressure",
     "a log took back its records after a repair",
     "a log was founded again",

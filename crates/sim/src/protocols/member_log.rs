@@ -226,6 +226,22 @@ impl<L: ReplicatedLog> ReplicatedLog for MemberLog<L> {
         either!(self, log => log.write_ack())
     }
 
+    fn heartbeat_interval(&self) -> Option<Duration> {
+        either!(self, log => log.heartbeat_interval())
+    }
+
+    fn on_host_heard(&mut self, peer: NodeId, at: Instant) {
+        either!(self, log => log.on_host_heard(peer, at));
+    }
+
+    fn skip_heartbeat(&mut self, now: Instant) {
+        either!(self, log => log.skip_heartbeat(now));
+    }
+
+    fn campaign_first(&mut self, now: Instant) {
+        either!(self, log => log.campaign_first(now));
+    }
+
     fn largest_quorum(&self) -> Option<usize> {
         either!(self, log => log.largest_quorum())
     }

@@ -107,6 +107,7 @@ impl World<'_> {
     pub(super) fn meet_greeters(&mut self, at: At) -> Step {
         while let Some((from, greeting)) = self.shared(at).peers.next_greeting() {
             let theirs = Credentials::from_bytes(greeting.credentials(), from, greeting.life());
+            let is_new = self.shared(at).peers.run_of(from) != Some(greeting.life());
             let is_accepted = self.decide(at, Some((from, &greeting)), |admission, now| {
                 admission.on_dialled(now, from);
                 admission.meet(now, theirs.expect("the credentials of the sender"), None)
@@ -114,6 +115,9 @@ impl World<'_> {
             if is_accepted {
                 let peer = self.place(super::index(from), at.log);
                 self.note_accepted(at, peer, greeting.life());
+            }
+            if is_new {
+                self.tell_of_contact(at, from)?;
             }
         }
         self.set_wake(at);

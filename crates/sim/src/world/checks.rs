@@ -240,6 +240,11 @@ impl World<'_> {
         let state = &self.running(at).state;
         let (status, is_resting) = (state.status, state.is_resting);
         let has_omitted = state.has_omitted_heartbeat;
+        let rest = if state.is_vouched_for {
+            "a log rested while hosts vouched"
+        } else {
+            "a log rested"
+        };
         let history = &mut self.histories[history];
         let rested_in = &mut history.rested_in;
         if has_omitted {
@@ -247,7 +252,7 @@ impl World<'_> {
             rested_in.get_or_insert(status.epoch);
         }
         if is_resting {
-            self.trace.mark("a log rested");
+            self.trace.mark(rest);
             rested_in.get_or_insert(status.epoch);
         }
         let is_deposed = rested_in.is_some_and(|epoch| status.epoch > epoch);

@@ -78,6 +78,8 @@ pub(super) enum Input {
     Durable(Mark),
     Notice(Notice<AnyMachine>),
     Request(Request),
+    /// The next turn only ends the engine.
+    Leave,
 }
 
 /// State of a replica between two turns.
@@ -103,6 +105,7 @@ pub(super) struct State {
     pub(super) differs: bool,
     pub(super) is_disputed: bool,
     pub(super) is_resting: bool,
+    pub(super) is_vouched_for: bool,
     pub(super) has_omitted_heartbeat: bool,
     pub(super) has_caught_up: bool,
     pub(super) has_read_index: bool,
@@ -226,6 +229,7 @@ impl<'a, P: Protocol> LogKind<'a> for Noted<'a, P> {
             decoders,
             engine: Engine::new(replica, found.durable, start.engine),
             inputs: Inputs::default(),
+            leaves: false,
             observer: Observer {
                 protocol: self.protocol,
                 notes: Rc::clone(&self.notes),
@@ -249,6 +253,8 @@ type Message<P> = <<P as Protocol>::Log as ReplicatedLog>::Message;
 
 struct Driven<'a, P: Protocol> {
     engine: Engine<Log<P>, AnyMachine>,
+    /// `true` after [`Input::Leave`].
+    leaves: bool,
     inputs: Inputs<Message<P>, AnyMachine>,
     decoders: Decoders<Message<P>, <P::Log as ReplicatedLog>::Record>,
     observer: Observer<'a, P>,
@@ -269,6 +275,7 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
     fn push(&mut self, input: Input) {
         match input {
             // Reports can be late and out of order. The engine ignores those that it knows.
+            Input::Leave => self.leaves = true,
             Input::Durable(upto) => self.inputs.durable = Some(upto),
             Input::Notice(notice) => self.inputs.notices.push(notice),
             Input::Request(request) => self.inputs.requests.push(request),
@@ -297,6 +304,10 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
 
     fn turn(&mut self, io: &mut TurnIo<'_>) -> Result<bool, End> {
         let (accepting, observer) = (self.engine.accepting(io), &mut self.observer);
+        if self.leaves {
+            self.engine.fail_pending(&mut Tap { observer, io });
+            return Err(End::Stopped);
+        }
         let ended = (self.engine).turn(accepting, &mut self.inputs, &mut Tap { observer, io });
         self.observer.take_commits(self.engine.replica(), io);
         io.take_applied(self.engine.replica().machine());
@@ -327,6 +338,7 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
             differs: replica.differs_since().is_some(),
             is_disputed: replica.disputed_since().is_some(),
             is_resting: replica.is_resting(),
+            is_vouched_for: replica.is_vouched_for(),
             has_omitted_heartbeat: replica.has_omitted_heartbeat(),
             has_caught_up: replica.has_caught_up(),
             has_read_index: replica.has_read_index(),

@@ -140,6 +140,10 @@ pub(super) struct Running<'a> {
     /// Times of the next wake-up of the engine, and of the next tick of the admission.
     pub(super) wake: Option<Moment>,
     pub(super) tick: Option<Moment>,
+    /// Arrival of the last message from each member.
+    pub(super) heard: [Moment; PLACES_MAX],
+    /// Last time at which its state machine has kept it from taking a turn.
+    pub(super) hung_at: Moment,
     /// `true` if a turn without an input is scheduled.
     pub(super) has_turn: bool,
     /// Number of consecutive wake-ups after which the deadline was still in the past.

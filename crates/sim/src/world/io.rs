@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_cluster::Catalog;
 use quorate_core::{
-    Clock, Committed, Epoch, Instant, Mark, NodeId, Position, ReadStamp, RequestError, SessionId,
-    Ticket, Timestamp,
+    Clock, Committed, Epoch, HostContact, Instant, Mark, NodeId, Position, ReadStamp, RequestError,
+    SessionId, Ticket, Timestamp,
 };
 use quorate_host::engine::{Answer, Io, Outgoing, SnapshotTask, Update};
 use quorate_host::{LogName, Pressure};
@@ -270,6 +270,14 @@ impl Io for TurnIo<'_> {
 
     fn is_alone(&self) -> bool {
         self.is_alone
+    }
+
+    fn vouch(&mut self, now: Instant, peer: NodeId, interval: Duration) {
+        self.process.heartbeats.vouch(now, peer, interval);
+    }
+
+    fn contact(&mut self, now: Instant, peer: NodeId) -> Option<HostContact> {
+        self.process.heartbeats.contact(now, peer)
     }
 
     fn pressure(&mut self, held_bytes: u64) -> Pressure {

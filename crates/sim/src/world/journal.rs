@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::Mark;
 use quorate_host::engine::Notice;
-use quorate_host::{LogDirectory, LogDisk, LogName};
+use quorate_host::{HostHeartbeats, LogDirectory, LogDisk, LogName};
 use quorate_journal::{Journal, JournalError, JournalRecord, SpareSegment, StreamId, scrub};
 
 use super::engine::Input;
@@ -77,6 +77,7 @@ pub(super) struct Process {
     pub(super) wasteful_looks: u32,
     /// Log whose damaged record could not be copied at the last look.
     pub(super) stuck: Option<At>,
+    pub(super) heartbeats: HostHeartbeats<u64>,
 }
 
 pub(super) enum JournalStep {
@@ -263,6 +264,7 @@ impl World<'_> {
             bounded: [self.now; 2],
             wasteful_looks: 0,
             stuck: None,
+            heartbeats: HostHeartbeats::default(),
         });
         self.wake_journal(host);
     }

@@ -118,23 +118,36 @@ impl World<'_> {
         }
     }
 
-    /// Sends a frame to the present process of a member. Each lane keeps its order.
-    fn send_frame(&mut self, member: usize, message: Message) {
-        let (from, to) = (&self.hosts[message.from.host], self.places[member]);
-        if from.disk.is_dead()
-            || self.hosts[to].process.is_none()
-            || !self.is_linked(message.from.host, member)
-        {
-            return;
+    /// Returns the arrival of a frame at the present process of a member, unless it is lost. `bulk`
+    /// is its size if it takes that lane. Each lane keeps its order.
+    pub(super) fn frame_arrival(
+        &mut self,
+        host: usize,
+        member: usize,
+        bulk: Option<usize>,
+    ) -> Option<Moment> {
+        let (from, to) = (&self.hosts[host], &self.hosts[self.places[member]]);
+        if from.disk.is_dead() || to.process.is_none() || !self.is_linked(host, member) {
+            return None;
         }
-        let [Some(at), _] = self.network.fate(self.now, from.member, member) else {
+        let mut at = self.network.fate(self.now, from.member, member)[0]?;
+        if let Some(bytes) = bulk {
+            at = self
+                .network
+                .queue(self.now, [from.member, member], bytes, at);
+        }
+        let last = &mut self.hosts[host].last_frames[member][usize::from(bulk.is_some())];
+        *last = at.max(*last);
+        Some(*last)
+    }
+
+    fn send_frame(&mut self, member: usize, message: Message) {
+        let bulk = message.is_bulk.then_some(message.bytes.len());
+        let Some(at) = self.frame_arrival(message.from.host, member, bulk) else {
             return;
         };
-        let at = self.queue_for_link(member, &message, at);
-        let last =
-            &mut self.hosts[message.from.host].last_frames[member][usize::from(message.is_bulk)];
-        *last = at.max(*last);
-        let (at, process) = (*last, self.hosts[to].run);
+        let to = self.places[member];
+        let process = self.hosts[to].run;
         self.agenda.put(
             at,
             Event::Deliver {
@@ -174,6 +187,9 @@ impl World<'_> {
                 return Ok(());
             }
             self.hosts[to].heard[from] = message.process;
+            if !message.is_bulk {
+                self.hear_host(to, (from, message.process), &message.bytes);
+            }
             return self.on_frame(to, message);
         }
         // These runs have no handshake. It lets no member hear a start number after a lower one of
@@ -245,6 +261,7 @@ impl World<'_> {
             }
             self.running_mut(at).queued_bytes += message.bytes.len() as u64;
         }
+        self.running_mut(at).heard[member] = self.now;
         let (from, engine) = (super::id(member), &mut self.running_mut(at).engine);
         engine.receive(from, message.bytes).map_err(|error| {
             Violation::new("what is encoded is decoded", format!("a message: {error}"))

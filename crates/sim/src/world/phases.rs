@@ -101,6 +101,7 @@ impl World<'_> {
     /// Checks the bounds of all hosts, and goes on with ordered foundings.
     pub(super) fn on_look(&mut self) -> Verdict {
         self.after(LOOK, Event::Look);
+        self.check_rests()?;
         if self.managed.is_some() {
             return self.look_at_cluster();
         }

@@ -25,6 +25,7 @@ use super::{At, Event, Family, LogEvent, Step, Stop, World, id};
 use crate::checker::{Verdict, Violation, fingerprint};
 use crate::disk::SimDisk;
 use crate::machine::AnyMachine;
+use crate::plan::PLACES_MAX;
 use crate::{Cluster, Loss, Member, Moment, Plan, Survival};
 
 /// Segment size. It is small, so that a run uses several segments.
@@ -185,6 +186,9 @@ impl<'a> World<'a> {
             self.within(20, Event::Tend(at));
         }
         self.journal_step(host, 100, JournalStep::Tend);
+        if self.vouches(host) {
+            self.within(50, Event::HostTick(host, self.hosts[host].run));
+        }
         if self.managed.is_some() {
             self.start_keeper(host);
         }
@@ -370,6 +374,8 @@ impl<'a> World<'a> {
         engine.limits.snapshot_retry = Duration::from_millis(300);
         if self.family == Family::Hosts {
             engine.shares = Shares::MemoryAndConnections;
+            engine.has_host = self.vouches(at.host);
+            engine.leads_first = engine.has_host && self[at].copy.first_leader() == Some(id);
         }
         if self.is_in_memory(at.log) {
             engine.durability = Durability::Memory;
@@ -439,6 +445,8 @@ impl<'a> World<'a> {
             queued_bytes: 0,
             wake: None,
             tick: None,
+            heard: [Moment::START; PLACES_MAX],
+            hung_at: Moment::START,
             has_turn: false,
             idle_ticks: 0,
             unchecked: Unchecked {
@@ -483,6 +491,11 @@ impl<'a> World<'a> {
 
     /// Ends a run of a log. Its queued records are still written, if the process goes on.
     pub(super) fn close(&mut self, at: At) {
+        self.take_leave(at);
+        self.end_run(at);
+    }
+
+    fn end_run(&mut self, at: At) {
         self.record_folder(at);
         self.on_closing(at);
         let slot = &mut self[at];
@@ -492,7 +505,7 @@ impl<'a> World<'a> {
     /// Ends the process of a host, if it has one.
     pub(super) fn kill(&mut self, host: usize) {
         self.disconnect(host, None);
-        self.logs_of(host).for_each(|at| self.close(at));
+        self.logs_of(host).for_each(|at| self.end_run(at));
         self.end_keeper(host);
         let one = &mut self.hosts[host];
         (one.run, one.paused_until) = (0, Moment::START);

@@ -40,6 +40,7 @@ impl World<'_> {
     pub(super) fn turn(&mut self, at: At) -> Step {
         if self[at].copy.machine.hangs_for(self.now).is_some() {
             self.running_mut(at).idle_ticks = 0;
+            self.running_mut(at).hung_at = self.now;
             return Ok(());
         }
         let differed = self.running(at).state.differs;
@@ -74,6 +75,26 @@ impl World<'_> {
         }
         self.set_wake(at);
         Ok(())
+    }
+
+    /// Lets a log that ends in a running process tell its peers. Sometimes its task ends without that.
+    pub(super) fn take_leave(&mut self, at: At) {
+        if self[at].running.is_none() || !self.vouches(at.host) || self.rng.one_in(4) {
+            return;
+        }
+        let mut outputs = Vec::new();
+        self.running_mut(at).engine.push(Input::Leave);
+        let _ = self.run_engine(at, &mut outputs);
+        for output in outputs {
+            if let Output::Send {
+                to, bytes, about, ..
+            } = output
+            {
+                self.trace.mark("a copy took its word back");
+                let sent = self.send(at, to, false, bytes, about);
+                sent.expect("the message claims nothing");
+            }
+        }
     }
 
     fn run_engine(&mut self, at: At, outputs: &mut Vec<Output>) -> Result<bool, End> {

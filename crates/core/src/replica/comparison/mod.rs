@@ -132,11 +132,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Takes a digest of the state if one was asked for, or `next`, the log time of the next entry, begins another interval.
-    pub(super) fn take_digest(&mut self, next: Timestamp) {
+    pub(super) fn take_digest(&mut self, next: Timestamp, is_noop: bool) {
         let interval = |time: Timestamp| time.as_millis() / EVERY_MILLIS;
         let at = self.state.applied;
-        let is_due = core::mem::take(&mut self.comparison.is_asked)
-            || interval(next) != interval(self.state.bookkeeping.time);
+        let is_asked = core::mem::take(&mut self.comparison.is_asked);
+        let is_due = is_asked || interval(next) != interval(self.state.bookkeeping.time);
         if at == Position::ZERO || !is_due {
             return;
         }
@@ -151,6 +151,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             digest: self.digest(),
         };
         self.comparison.due |= self.comparison.digests.take(own);
+        // Other digests travel with the next write, or are followed by a no-op.
+        if is_asked || is_noop {
+            self.spread_facts();
+        }
     }
 
     /// Adds the digests for the other members.
@@ -315,6 +319,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Returns `true` if no digest includes the last change of the state, and none was taken for a while.
     fn is_unseen(&mut self, now: Instant) -> bool {
+        // The entry costs more than a lone write, and the next write may make it needless.
+        let patience = UNSEEN_MAX * if self.is_vouched_for() { 2 } else { 1 };
         let Comparison {
             digests,
             changed,
@@ -329,7 +335,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         let due = lacks.is_some_and(|(since, at)| since == last && at <= now);
         if due || lacks.is_none_or(|(since, _)| since != last) {
-            *lacks = Some((last, now + UNSEEN_MAX));
+            *lacks = Some((last, now + patience));
         }
         due
     }

@@ -76,6 +76,11 @@ impl Echoes {
         self.trips.to(leader).min(RoundTrips::LONGEST) * 3
     }
 
+    /// Returns the round trip to `peer`, or zero.
+    pub(super) fn trip(&self, peer: NodeId) -> Duration {
+        self.trips.to(peer)
+    }
+
     /// Returns the echo for a message to `to`.
     pub(crate) fn to(&self, to: NodeId, now: Instant) -> Option<Duration> {
         let last = self.last.get(&to)?;

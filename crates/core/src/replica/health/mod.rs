@@ -119,6 +119,10 @@ pub(crate) struct Healths {
     watch: Watch,
     /// Commit index that this member had yet to apply at an earlier exchange, and the time of that.
     unapplied: Option<(Position, Instant)>,
+    /// Number of writes in the present interval, and the end of that.
+    writes: (u32, Instant),
+    /// Time until which the leader wants measurements.
+    asked_until: Instant,
 }
 
 /// Reasons for a transfer, as the leader observes them.
@@ -144,15 +148,9 @@ impl Healths {
             cooldown: Cooldown::default(),
             watch: Watch::default(),
             unapplied: None,
+            writes: (0, Instant::ZERO),
+            asked_until: Instant::ZERO,
         }
-    }
-
-    pub(crate) fn on_persist(&mut self, now: Instant, mark: Mark) {
-        if self.config.every.is_zero() {
-            return;
-        }
-        self.disk.on_persist(now, mark);
-        self.next.get_or_insert(now + self.config.every);
     }
 
     pub(crate) fn on_durable(&mut self, now: Instant, upto: Mark) {

@@ -7,8 +7,11 @@ use crate::replica::event::{Effect, Effects};
 use crate::replica::member::promotions::Promotions;
 use crate::replica::{Replica, ReplicaMessage};
 use crate::{
-    Epoch, Input, Instant, NodeId, Rejection, ReplicatedLog, Serial, StateMachine, Ticket,
+    Epoch, Input, Instant, Mark, NodeId, Rejection, ReplicatedLog, Serial, StateMachine, Ticket,
 };
+
+/// Number of writes in one interval beside which the twelve messages of an exchange do not matter.
+const MANY_WRITES: u32 = 32;
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Returns the current measurements of this member.
@@ -16,9 +19,49 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.health.own(now, self.log.configuration())
     }
 
+    /// Begins to measure a write, and plans the next exchange.
+    pub(crate) fn measure_write(&mut self, now: Instant, mark: Mark) {
+        let every = self.health.config.every;
+        if every.is_zero() {
+            return;
+        }
+        self.health.disk.on_persist(now, mark);
+        if self.health.next.is_none() && (!self.is_vouched_for() || self.is_worth_exchange(now)) {
+            self.health.next = Some(now + every);
+        }
+    }
+
+    /// Counts a write. Returns `false` if the log has few, and its leader cannot be too slow.
+    fn is_worth_exchange(&mut self, now: Instant) -> bool {
+        let health = &mut self.health;
+        if health.writes.1 <= now {
+            health.writes = (0, now + health.config.every);
+        }
+        health.writes.0 += 1;
+        let writes = health.writes.0;
+        writes >= MANY_WRITES
+            || now < health.asked_until
+            || (writes == 1 && self.leads() && self.may_be_slow(now))
+    }
+
+    fn may_be_slow(&self, now: Instant) -> bool {
+        let health = &self.health;
+        let mut members = self.log.configuration().members().iter();
+        health.disk.value(now, health.patience()) > Some(health.config.disk_floor)
+            || members.any(|member| health.echoes.trip(member.id) > health.config.link_floor)
+    }
+
     /// Sends the measurements to the other voters at regular intervals, and checks if another member should lead.
     pub(crate) fn tend_health(&mut self, now: Instant, out: &mut Effects<L, S>) {
         self.note_leadership(now);
+        let every = self.health.config.every;
+        if self.is_vouched_for()
+            && self.health.next.is_none()
+            && !every.is_zero()
+            && self.may_prefer()
+        {
+            self.health.next = Some(now + every);
+        }
         if self.health.next.is_none_or(|next| next > now) {
             return;
         }
@@ -28,7 +71,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return;
         }
         self.tell_health(now, &voters, out);
-        let preferring = self.leads() && self.log.elects() && self.may_prefer(&voters);
+        let preferring = self.may_prefer();
         if self.health.disk.is_waiting() || self.health.watch.amiss.is_some() || preferring {
             self.health.next = Some(now + self.health.config.every);
         }
@@ -78,6 +121,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         out: &mut Effects<L, S>,
     ) {
         self.hear_health(now, from, health, rest);
+        if self.leading.status.leader == Some(from) {
+            self.health.asked_until = now + self.health.patience();
+        }
         // An idle member asks nothing, so a question that got lost would make it look slow for ever.
         let is_preferred = self.priority(self.config.id) > self.priority(from);
         if is_preferred && self.health.links.is_overdue(now, self.health.patience()) {
@@ -127,10 +173,18 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
     }
 
-    /// Returns `true` if a voter has a higher priority than this member.
-    fn may_prefer(&self, voters: &[NodeId]) -> bool {
+    /// Returns `true` if this member is the elected leader, and a voter that may be running has a higher priority.
+    fn may_prefer(&self) -> bool {
+        if !self.leads() || !self.log.elects() {
+            return false;
+        }
         let own = self.priority(self.config.id);
-        voters.iter().any(|id| self.priority(*id) > own)
+        let configuration = self.log.configuration();
+        configuration.members().iter().any(|member| {
+            member.priority > own
+                && configuration.votes(member.id)
+                && (!self.is_vouched_for() || self.hears_follower(member.id))
+        })
     }
 
     fn priority(&self, id: NodeId) -> u8 {

@@ -16,7 +16,10 @@ use self::timekeeping::Timekeeping;
 use self::wall_clocks::{ClockDifference, median};
 use super::Replica;
 use super::event::{Clock, Effects};
-use crate::{Batch, ReplicatedLog, StateMachine, Timestamp};
+use crate::{Batch, Instant, ReplicatedLog, StateMachine, Timestamp};
+
+/// Time before an expiry from which on a leader keeps looking for it. A rest is shorter.
+const NEAR_MILLIS: u64 = 5_000;
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Returns the current log time. A leader stamps entries with it.
@@ -100,7 +103,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         {
             time.reads.on_resumed(time.log_time.at(now));
         }
-        // So is a pause of its process. While anything can expire, it wakes more often than this.
+        // So is a pause of its process, or a rest. Before an expiry, it wakes more often than this.
         if due.is_some_and(|due| now.since(due) > within.max(self.config.retry_interval)) {
             time.reads.on_resumed(time.log_time.at(now));
         }
@@ -113,6 +116,22 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.time.differences.pop()
     }
 
+    fn next_expiry(&self) -> Option<Timestamp> {
+        let sessions = self.state.bookkeeping.sessions.wakeup();
+        sessions
+            .into_iter()
+            .chain(self.state.machine.wakeup())
+            .min()
+    }
+
+    /// Returns the time at which this leader looks again whether something has expired.
+    pub(crate) fn expiry_deadline(&self) -> Option<Instant> {
+        let is_near = |at| at <= self.time.log_time.last().plus_millis(NEAR_MILLIS);
+        let is_needed =
+            |_: &Instant| !self.is_vouched_for() || self.next_expiry().is_some_and(is_near);
+        self.leading.advance.filter(is_needed)
+    }
+
     /// Proposes a no-op to advance log time if something expires and no command comes.
     pub(crate) fn advance_time(&mut self, clock: Clock, out: &mut Effects<L, S>) {
         let time = self.log_time(clock);
@@ -121,9 +140,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return;
         }
         let due = |at| at <= time && at > self.state.bookkeeping.time;
-        let sessions = self.state.bookkeeping.sessions.wakeup();
-        let wakeup = sessions.into_iter().chain(self.state.machine.wakeup());
-        self.leading.advance = match wakeup.min() {
+        self.leading.advance = match self.next_expiry() {
             Some(at) if due(at) => {
                 // A rejected no-op is repeated after the same time as an accepted one.
                 self.propose(clock, Batch::noop(time), out);

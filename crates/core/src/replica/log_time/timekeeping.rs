@@ -64,6 +64,11 @@ impl Timekeeping {
         }
     }
 
+    /// Counts a sign of the host of `peer` as one of its clock.
+    pub(crate) fn on_host_heard(&mut self, peer: NodeId, at: Instant) {
+        self.clocks.run_on(peer, at);
+    }
+
     /// Updates log time from a committed batch.
     pub(crate) fn on_committed(&mut self, now: Instant, batch: &Batch) {
         self.log_time.raise(now, batch.label().time);

@@ -47,6 +47,15 @@ impl WallClocks {
         }
     }
 
+    /// Takes the clock of `peer` as having run on until the time `until`.
+    pub(crate) fn run_on(&mut self, peer: NodeId, until: Instant) {
+        if let Some((wall, at)) = self.heard.get_mut(&peer) {
+            let millis = until.since(*at).as_millis() as u64;
+            *wall = wall.plus_millis(millis);
+            *at = *at + Duration::from_millis(millis);
+        }
+    }
+
     /// Returns `true` if `own` and the members that it has heard `within` this time are a majority of the `voters`.
     pub(crate) fn hears_majority(
         &self,

@@ -39,6 +39,13 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.take_part(now, Participation::Full);
     }
 
+    /// Lets this founder campaign at once. Call this only after [`Self::found`], and again
+    /// while the others may have missed its questions.
+    #[doc(hidden)]
+    pub fn campaign_first(&mut self, now: Instant) {
+        self.log.campaign_first(now);
+    }
+
     /// Returns a start number of this member that the state knows, and that is above the present one.
     ///
     /// All members skip the commands of this process then. It has to start again with a higher number.

@@ -221,6 +221,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if question.follows == Some(status.epoch) && self.log.stored_with(from).is_some() {
             return self.answer(now, (asker, false), Ok(status.committed), out);
         }
+        if question.lease {
+            self.keep_lease(now);
+        }
         if let Some(at) = question.lease.then(|| self.log.lease(now)).flatten() {
             return self.answer(now, (asker, true), Ok(at), out);
         }

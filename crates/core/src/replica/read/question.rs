@@ -69,6 +69,10 @@ impl OpenQuestions {
         self.0.remove(&ticket)
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Drops all questions after a loss of leadership. The log will not answer them, and their
     /// senders ask the next leader.
     pub(crate) fn clear(&mut self) {

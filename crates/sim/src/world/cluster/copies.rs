@@ -42,6 +42,11 @@ pub(in crate::world) struct Copy {
 }
 
 impl Copy {
+    /// Returns the founder that campaigns at once.
+    pub(in crate::world) fn first_leader(&self) -> Option<quorate_core::NodeId> {
+        self.opening.as_ref()?.voters.first().copied()
+    }
+
     /// Returns the latest generation of its log at its last opening.
     pub(in crate::world) fn latest_generation(&self) -> u32 {
         self.opening

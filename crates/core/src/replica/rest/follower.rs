@@ -1,0 +1,59 @@
+//! Conditions under which a follower rests while a host vouches for its leader.
+//!
+//! A leader does not wait for its commit index or its heartbeat to be confirmed. So a follower that
+//! misses either asks for a heartbeat.
+
+use core::time::Duration;
+
+use super::vouched::{Need, PERIOD, VALID, Word, facts_for};
+use crate::replica::Replica;
+use crate::replica::event::Effects;
+use crate::{Instant, NodeId, Relation, ReplicatedLog, StateMachine};
+
+/// Number of heartbeat intervals for which a follower waits for the commit index, or for an answer.
+const PATIENCE: u32 = 4;
+/// Time by which the heartbeat of a resting leader may be late.
+const SLACK: Duration = Duration::from_millis(400);
+
+impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
+    pub(super) fn word_of_leader(&self) -> Option<(NodeId, Word)> {
+        let leader = self.leading.status.leader?;
+        let word = self.rest.vouched.peers.get(&leader)?;
+        (word.relation == Some(Relation::Leads)).then_some((leader, *word))
+    }
+
+    pub(super) fn need_of_follower(
+        &mut self,
+        now: Instant,
+        has_work: bool,
+        interval: Duration,
+        out: &mut Effects<L, S>,
+    ) -> Need {
+        let Some((leader, word)) = self.word_of_leader() else {
+            return Need::Tick;
+        };
+        let status = self.leading.status;
+        let awaits_commit = status.committed < status.last;
+        let has_work = has_work || awaits_commit || status.durable < status.last;
+        let patience = interval * PATIENCE;
+        let mut due = word.arrived + PERIOD + SLACK;
+        if awaits_commit {
+            due = due.min(word.arrived.max(self.rest.active_at) + patience);
+        }
+        let vouched = &mut self.rest.vouched;
+        let is_due = due.max(vouched.sent_at + patience) <= now && !word.is_silent;
+        if core::mem::take(&mut vouched.owes_message) || is_due {
+            vouched.sent_at = now;
+            out.push(facts_for(leader));
+        }
+        if word.is_silent {
+            return self.need_in_silence(now, has_work, word.heard);
+        }
+        vouched.ask_at = Some(due.max(vouched.sent_at + patience));
+        if has_work {
+            Need::Work
+        } else {
+            Need::Rest(word.arrived + VALID)
+        }
+    }
+}

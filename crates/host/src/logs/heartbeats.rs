@@ -1,0 +1,203 @@
+//! Heartbeats between hosts, which stand for those of their resting logs.
+//!
+//! A log that tells a peer to rely on this host lets it [vouch](HostHeartbeats::vouch). The host then
+//! sends heartbeats to the host of that peer, as often as the log would. Any other frame on the
+//! control lane is as good a sign of life, so a queue of them does not look like silence.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::parts::MemberMap;
+use quorate_core::{HostContact, Instant, Life, NodeId};
+
+/// First bytes of a heartbeat. To older programs, it is a message for their keeper that they do not
+/// know. The interval follows, in microseconds.
+const HEAD: [u8; 2] = [128, 126];
+/// Time for which heartbeats follow the word of a log. It is longer than that word stands.
+const VOUCHING: Duration = Duration::from_secs(5);
+/// Interval until a log has asked for one.
+const FIRST_INTERVAL: Duration = Duration::from_millis(50);
+
+/// State of the exchange between one run of a host and the others. It does no I/O.
+///
+/// The driver passes each frame of a control lane to [`Self::on_frame`], and calls [`Self::tick`]
+/// after each [`Self::interval`]. `C` tells its connections apart.
+#[derive(Debug, Default)]
+pub struct HostHeartbeats<C> {
+    /// Shortest interval that a log has asked for.
+    interval: Option<Duration>,
+    last_tick: Instant,
+    /// `true` if that tick came so late that it has judged nobody.
+    was_late: bool,
+    /// Hosts that get heartbeats, until when, and the connection that took the last one.
+    receivers: MemberMap<(Instant, Option<C>)>,
+    senders: MemberMap<Sender>,
+}
+
+#[derive(Debug)]
+struct Sender {
+    life: Life,
+    since: Instant,
+    heard: Instant,
+    /// Interval of its heartbeats. `None` until the first one after a start or a silence.
+    interval: Option<Duration>,
+    has_changed: bool,
+}
+
+/// Work for the driver after a tick.
+#[derive(Debug, Default)]
+pub struct HostTick {
+    /// Frames for the control lanes to these hosts.
+    pub heartbeats: Vec<(NodeId, Bytes)>,
+    /// Hosts that have fallen silent, have returned or restarted, or may have missed frames. Each
+    /// log with a peer there needs a [notice](crate::engine::Notice::ContactChanged).
+    pub changed: Vec<NodeId>,
+}
+
+impl Sender {
+    /// Allows for one lost heartbeat. An election timeout lasts at least three intervals.
+    fn is_silent(&self, now: Instant, interval: Duration) -> bool {
+        now.since(self.heard) > interval * 5 / 2
+    }
+}
+
+impl<C: Copy + Default + PartialEq> HostHeartbeats<C> {
+    /// Returns the time between two ticks.
+    pub fn interval(&self) -> Duration {
+        self.interval.unwrap_or(FIRST_INTERVAL)
+    }
+
+    /// Notes that a log on the host `to` expects to hear this one at this `interval`.
+    pub fn vouch(&mut self, now: Instant, to: NodeId, interval: Duration) {
+        self.interval = Some(self.interval.map_or(interval, |own| own.min(interval)));
+        self.receivers.get_or_default(to).0 = now + VOUCHING;
+    }
+
+    /// Notes a frame from the run `life` of a host. Returns `true` if it is only a heartbeat.
+    pub fn on_frame(&mut self, now: Instant, from: NodeId, life: Life, payload: &[u8]) -> bool {
+        let new = |has_changed| Sender {
+            life,
+            since: now,
+            heard: now,
+            interval: None,
+            has_changed,
+        };
+        let sender = self.senders.get_or_insert_with(from, || new(false));
+        if sender.life != life {
+            *sender = new(true);
+        }
+        sender.heard = now;
+        let Some(micros) = payload.strip_prefix(&HEAD).and_then(<[u8]>::first_chunk) else {
+            return false;
+        };
+        let interval = Duration::from_micros(u32::from_le_bytes(*micros).into());
+        sender.has_changed |= sender.interval.replace(interval).is_none();
+        true
+    }
+
+    /// Returns the contact with a host, unless that has long been silent.
+    ///
+    /// A log that asks still has a peer there, which may be too busy for messages. So the heartbeats
+    /// to that host go on.
+    pub fn contact(&mut self, now: Instant, host: NodeId) -> Option<HostContact> {
+        if let Some((until, _)) = self.receivers.get_mut(&host) {
+            *until = now + VOUCHING;
+        }
+        let sender = self.senders.get(&host)?;
+        Some(HostContact {
+            since: sender.since,
+            heard: sender.heard,
+            is_silent: sender.is_silent(now, sender.interval.unwrap_or(self.interval())),
+        })
+    }
+
+    /// Handles the passing of time. `connection` returns the present control connection to a host.
+    pub fn tick(&mut self, now: Instant, connection: impl Fn(NodeId) -> C) -> HostTick {
+        let mut tick = HostTick::default();
+        // After a pause of this process, the frames of the others still wait in the sockets.
+        self.was_late = now.since(self.last_tick) > self.interval() * 2 && !self.was_late;
+        self.last_tick = now;
+        self.senders.retain(|host, sender| {
+            let is_silent = |interval| sender.is_silent(now, interval);
+            if !self.was_late && sender.interval.is_some_and(is_silent) {
+                sender.interval = None;
+                sender.has_changed = true;
+            }
+            if std::mem::take(&mut sender.has_changed) {
+                tick.changed.push(*host);
+            }
+            now.since(sender.heard) < VOUCHING
+        });
+        let micros = u32::try_from(self.interval().as_micros()).unwrap_or(u32::MAX);
+        let frame = Bytes::from([&HEAD[..], &micros.to_le_bytes()].concat());
+        self.receivers.retain(|_, (until, _)| now < *until);
+        for (host, (_, used)) in self.receivers.iter_mut() {
+            let present = connection(*host);
+            let is_new = used.replace(present).is_some_and(|used| used != present);
+            if is_new && !tick.changed.contains(host) {
+                tick.changed.push(*host);
+            }
+            tick.heartbeats.push((*host, frame.clone()));
+        }
+        tick
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PEER: NodeId = NodeId(2);
+    const HEARTBEAT: &[u8] = &[128, 126, 0x50, 0xc3, 0, 0];
+
+    fn at(millis: u64) -> Instant {
+        Instant::ZERO + Duration::from_millis(millis)
+    }
+
+    /// Returns the times among these ticks at which the logs are told of a change.
+    fn changes(host: &mut HostHeartbeats<u8>, ticks: &[u64]) -> Vec<u64> {
+        let is_change = |millis: &u64| host.tick(at(*millis), |_| 0).changed == [PEER];
+        ticks.iter().copied().filter(is_change).collect()
+    }
+
+    #[test]
+    fn heartbeats_have_these_bytes_and_go_only_to_hosts_that_rely_on_them() {
+        let mut host = HostHeartbeats::default();
+        assert_eq!(host.tick(at(0), |_| 0).heartbeats, []);
+        host.vouch(at(0), PEER, Duration::from_millis(50));
+        host.vouch(at(0), PEER, Duration::from_millis(80));
+        let sent = host.tick(at(4_999), |_| 0).heartbeats;
+        assert_eq!(sent, [(PEER, HEARTBEAT.into())]);
+        assert_eq!(host.tick(at(5_000), |_| 0).heartbeats, []);
+    }
+
+    #[test]
+    fn logs_are_told_once_of_a_silence_a_return_and_a_restart() {
+        let mut host = HostHeartbeats::default();
+        assert!(host.on_frame(at(0), PEER, Life(1), HEARTBEAT));
+        assert_eq!(changes(&mut host, &[0, 50, 100]), [0]);
+        assert!(!host.on_frame(at(100), PEER, Life(1), b"of a log"));
+        assert_eq!(changes(&mut host, &[150, 200, 250, 300]), [250]);
+        host.on_frame(at(300), PEER, Life(1), HEARTBEAT);
+        assert_eq!(changes(&mut host, &[350, 400]), [350]);
+        host.on_frame(at(410), PEER, Life(2), b"of a log");
+        assert_eq!(changes(&mut host, &[450, 500]), [450]);
+        let contact = host.contact(at(500), PEER).expect("it was heard");
+        assert_eq!((contact.since, contact.is_silent), (at(410), false));
+    }
+
+    #[test]
+    fn an_own_pause_puts_the_verdict_off_once() {
+        let mut host = HostHeartbeats::default();
+        host.on_frame(at(0), PEER, Life(1), HEARTBEAT);
+        assert_eq!(changes(&mut host, &[0, 400, 800]), [0, 800]);
+    }
+
+    #[test]
+    fn logs_are_told_of_a_new_connection() {
+        let mut host = HostHeartbeats::default();
+        host.vouch(at(0), PEER, Duration::from_millis(50));
+        assert_eq!(changes(&mut host, &[0, 50]), []);
+        assert_eq!(host.tick(at(100), |_| 1).changed, [PEER]);
+    }
+}
