@@ -418,7 +418,7 @@ impl<'a> World<'a> {
             }
             Event::HostTick(host, run) if self.hosts[host].run == run => self.on_host_tick(host)?,
             Event::HostHeartbeat(host, run, one) if self.hosts[host].run == run => {
-                self.on_host_heartbeat(host, &one)
+                self.on_host_heartbeat(host, &one);
             }
             Event::Tend(at) => self.attempt(at, |this| this.tend(at))?,
             Event::Log(at, run, event) if self[at].run == run => {

@@ -1,7 +1,7 @@
 //! Views of the database, on which queries and snapshots run beside the writes.
 
-use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
 
 use rusqlite::config::DbConfig;
 
@@ -13,18 +13,49 @@ use crate::{Output, SqlError, Statement, math, rules};
 
 /// Largest result of a query, in bytes.
 const RESULT_BYTES_MAX: usize = 32 << 20;
+/// Time without a view after which the connections are closed, at least. Each has a cache and files.
+const UNUSED_MAX: Duration = Duration::from_secs(4);
 
-/// Connections that only read. There are as many as there were views at once.
+/// Connections that only read. There are as many as there were views at once, until none is used.
 pub(crate) struct Readers {
     vfs: Arc<Vfs>,
-    idle: Mutex<Vec<Connection>>,
+    idle: Arc<Mutex<Idle>>,
+}
+
+#[derive(Default)]
+struct Idle {
+    connections: Vec<Connection>,
+    /// `true` if a view has begun since the last look.
+    was_used: bool,
+    /// `true` while a task looks after them. Without one, none is kept.
+    is_watched: bool,
+}
+
+/// Closes the connections once no view has begun for a while.
+async fn close_unused(idle: Weak<Mutex<Idle>>) {
+    loop {
+        tokio::time::sleep(UNUSED_MAX).await;
+        let Some(idle) = idle.upgrade() else { return };
+        let mut idle = lock(&idle);
+        if !std::mem::take(&mut idle.was_used) {
+            *idle = Idle::default();
+            return;
+        }
+    }
+}
+
+impl Drop for Readers {
+    fn drop(&mut self) {
+        // The task may hold them at this moment, but they have to be closed before the writer.
+        lock(&self.idle).connections.clear();
+    }
 }
 
 impl Readers {
     pub(crate) fn new(vfs: Arc<Vfs>) -> Arc<Self> {
         Arc::new(Self {
             vfs,
-            idle: Mutex::default(),
+            idle: Arc::default(),
         })
     }
 
@@ -34,7 +65,7 @@ impl Readers {
     }
 
     fn begin(self: &Arc<Self>) -> Result<View, SqlError> {
-        let idle = lock(&self.idle).pop();
+        let idle = self.take_idle();
         let connection = idle.map_or_else(|| self.open(), Ok).map_err(SqlError::of)?;
         connection.own("BEGIN")?;
         // A transaction sees the state at its first read.
@@ -43,6 +74,18 @@ impl Readers {
             connection,
             readers: Arc::clone(self),
         })
+    }
+
+    fn take_idle(&self) -> Option<Connection> {
+        let mut idle = lock(&self.idle);
+        idle.was_used = true;
+        if !idle.is_watched
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            idle.is_watched = true;
+            runtime.spawn(close_unused(Arc::downgrade(&self.idle)));
+        }
+        idle.connections.pop()
     }
 
     fn open(&self) -> rusqlite::Result<Connection> {
@@ -83,7 +126,10 @@ impl View {
             connection.run(compiled, &query.params, &mut Room::new(RESULT_BYTES_MAX))
         });
         if connection.own("ROLLBACK").is_ok() {
-            lock(&self.readers.idle).push(connection);
+            let mut idle = lock(&self.readers.idle);
+            if idle.is_watched {
+                idle.connections.push(connection);
+            }
         }
         self.readers.vfs.unless_damaged(output)
     }

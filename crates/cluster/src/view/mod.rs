@@ -77,6 +77,8 @@ pub(crate) struct View<'a> {
     holders: BTreeSet<NodeId>,
     /// Number of those that are silent or stalled.
     pub(crate) down_holders: usize,
+    /// Logs that others are about to replace.
+    replaced: BTreeSet<LogId>,
     /// `false` if the reports are those of the members of a first log, so that nothing is planned.
     has_keepers: bool,
     /// `true` while this host has no catalog.
@@ -94,7 +96,9 @@ impl<'a> View<'a> {
         since: Instant,
     ) -> Self {
         let mut holders: BTreeSet<_> = voters.iter().copied().collect();
+        let mut replaced = BTreeSet::new();
         for (_, log) in catalog.all_logs() {
+            replaced.extend(log.replaces);
             holders.extend(
                 log.hosts
                     .iter()
@@ -119,6 +123,7 @@ impl<'a> View<'a> {
             braked_at: since,
             down_holders: holders.iter().filter(|host| heard.is_down(**host)).count(),
             holders,
+            replaced,
             has_keepers: true,
             is_empty_host: false,
             waits_for: None,

@@ -97,11 +97,7 @@ impl View<'_> {
     fn explain_refusal(&self, copy: CopyId, copies: &[CopyHealth]) -> Cause {
         if !copies.iter().any(|one| one.applies) {
             Cause::NothingApplied
-        } else if self
-            .catalog
-            .all_logs()
-            .any(|(_, log)| log.replaces == Some(copy.log))
-        {
+        } else if self.replaced.contains(&copy.log) {
             Cause::ReplacementCutOff
         } else {
             Cause::AwaitsCatalog

@@ -1,6 +1,6 @@
 //! The [`Program`] of a [`Cluster`](crate::Cluster): the state machines of a user, and a log for the catalog.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -225,7 +225,7 @@ impl Program for Typed {
         let service = driver.program.service.update(now, &health, logs);
         let keeper = driver.keeper();
         let mut log = None;
-        let mut serving = BTreeMap::new();
+        let mut serving = Vec::new();
         for (id, receiver) in driver.open_copies() {
             let history = driver
                 .copies()
@@ -266,23 +266,26 @@ impl Program for Typed {
                         calls: Arc::clone(calls),
                         fence: Arc::clone(fence),
                     };
-                    serving.insert(id, copy);
+                    serving.push((id, copy));
                 }
                 _ => {}
             }
         }
-        let views = &driver.program.view;
-        let names = views.borrow().names_in(keeper.catalog());
-        views.send_replace(View {
+        let mut view = View {
             cluster: keeper.cluster(),
             catalog: Arc::clone(keeper.catalog()),
-            names,
+            names: HashMap::new(),
             health,
             log,
             is_leaderless: service.leaderless.contains(&LogId::CATALOG),
             is_outdated: keeper.has_older_catalog(),
             hosts: places_of_hosts(driver),
-            serving,
-        });
+            serving: serving.into_iter().collect(),
+        };
+        // The former view is freed outside the lock.
+        driver
+            .program
+            .view
+            .send_modify(|present| view = present.advance(std::mem::take(&mut view)));
     }
 }

@@ -1,7 +1,7 @@
 //! Knowledge that the driver publishes after each turn, and the answers to clients that follow from it.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -53,8 +53,8 @@ pub(super) struct View {
     pub(super) serving: BTreeMap<CopyId, Serving>,
 }
 
-/// Index of the logs in one catalog. It is made when it is first needed.
-type Names = Arc<OnceLock<HashMap<String, LogId>>>;
+/// Index of the logs in the catalog of a view.
+type Names = HashMap<String, LogId>;
 
 /// Copy that may take requests.
 pub(super) struct Serving {
@@ -66,30 +66,34 @@ pub(super) struct Serving {
 }
 
 impl View {
-    /// Returns the index for the next view, which has this catalog.
-    pub(super) fn names_in(&self, catalog: &Arc<Catalog>) -> Names {
-        if Arc::ptr_eq(&self.catalog, catalog) {
-            Arc::clone(&self.names)
-        } else {
-            Names::default()
+    /// Replaces this view by the `next`, and brings the index of names up to date. Returns the former view.
+    pub(super) fn advance(&mut self, next: Self) -> Self {
+        let mut former = std::mem::replace(self, next);
+        self.names = std::mem::take(&mut former.names);
+        if !Arc::ptr_eq(&former.catalog, &self.catalog) {
+            for (_, name) in names_only_in(&former.catalog, &self.catalog) {
+                self.names.remove(name);
+            }
+            for (id, name) in names_only_in(&self.catalog, &former.catalog) {
+                self.names.insert(name.to_owned(), id);
+            }
         }
+        former
     }
 
     const fn is_current(&self) -> bool {
         self.log.is_some() && !self.is_leaderless && !self.is_outdated
     }
 
+    fn id_of(&self, name: &str) -> Option<LogId> {
+        self.names.get(name).copied()
+    }
+
     /// Returns the log with this name, if it serves and this host follows the catalog.
     ///
     /// That needs no quorum to be right: a drop returns only once all such hosts know of it.
     pub(super) fn serving_log(&self, name: &str) -> Option<(Target, &Log)> {
-        let names = self.names.get_or_init(|| {
-            self.catalog
-                .all_logs()
-                .map(|(id, log)| (log.name.clone(), id))
-                .collect()
-        });
-        let id = *names.get(name).filter(|_| self.is_current())?;
+        let id = self.id_of(name).filter(|_| self.is_current())?;
         let log = &self.catalog.logs[&id];
         // A log in memory begins anew without an order that could wait.
         let may_be_lost = log.is_in_memory() && !self.health.log_with_id(id)?.serves;
@@ -137,6 +141,21 @@ impl View {
     }
 }
 
+/// Returns the logs of `one` catalog that the `other` lacks, or has under another name.
+fn names_only_in<'a>(
+    one: &'a Catalog,
+    other: &'a Catalog,
+) -> impl Iterator<Item = (LogId, &'a str)> {
+    let mut others = other.logs.iter().peekable();
+    one.logs.iter().filter_map(move |(id, log)| {
+        while others.next_if(|(other, _)| *other < id).is_some() {}
+        let same = others.next_if(|(other, _)| *other == id);
+        let is_known =
+            same.is_some_and(|(_, same)| Arc::ptr_eq(same, log) || same.name == log.name);
+        (!is_known).then(|| (*id, log.name.as_str()))
+    })
+}
+
 /// Reader of the views of a host. It serves the port for clients.
 pub(super) struct Front {
     pub(super) id: NodeId,
@@ -145,31 +164,41 @@ pub(super) struct Front {
     pub(super) request_bytes_max: u64,
 }
 
-/// Catalog in which a name was looked up, and the log that has it.
+/// Catalog in which a name was looked up, and the log that has it. The catalog may lack all but its
+/// serial number and that log.
 pub(super) type Named = (Arc<Catalog>, Option<LogId>);
 
 impl Front {
     /// Looks a name up linearizably. Without a quorum, it is found in the last catalog, which cannot
     /// tell that a name is free. Returns `None` if there is no answer at present.
     pub(super) async fn find(&self, name: &str) -> Option<Named> {
-        let (log, last, is_leaderless) = {
+        let (log, last, known, is_leaderless) = {
             let view = self.view.borrow();
             (
                 view.log.clone(),
                 Arc::clone(&view.catalog),
+                view.id_of(name),
                 view.is_leaderless,
             )
         };
         if is_leaderless {
-            let id = last.find(name)?.0;
-            return Some((last, Some(id)));
+            return Some((last, Some(known?)));
         }
-        let read = log?.node.read(ReadLevel::Linearizable, |machine, _| {
-            machine.downcast::<Catalog>().clone()
+        let name = name.to_owned();
+        let read = log?.node.read(ReadLevel::Linearizable, move |machine, _| {
+            let catalog = machine.downcast::<Catalog>();
+            if catalog.serial == last.serial {
+                return (last, known);
+            }
+            let id = catalog.find(&name).map(|(id, _)| id);
+            let mut excerpt = Catalog::default();
+            excerpt.serial = catalog.serial;
+            excerpt
+                .logs
+                .extend(id.map(|id| (id, Arc::clone(&catalog.logs[&id]))));
+            (Arc::new(excerpt), id)
         });
-        let catalog = timeout(READ_TIMEOUT, read).await.ok()?.ok()?;
-        let id = catalog.find(name).map(|(id, _)| id);
-        Some((Arc::new(catalog), id))
+        timeout(READ_TIMEOUT, read).await.ok()?.ok()
     }
 
     /// Returns the hosts of the cluster and of a log in `catalog`. `None` while either serves nothing.

@@ -19,6 +19,8 @@ pub(crate) trait AnyNode: Probed {
     /// Returns its state, without the peers.
     fn state(&self) -> LogState;
     fn has_ended(&self) -> bool;
+    /// Waits until it has founded or joined a history.
+    fn until_founded(&self) -> BoxFuture<'static, ()>;
     /// Returns the reason for which it has ended by itself, or applies no more commands.
     fn problem(&self) -> Option<String>;
     /// Asks for the progress of the other members. The question is queued by this call.
@@ -43,6 +45,11 @@ impl<S: StateMachine> AnyNode for Node<S> {
 
     fn has_ended(&self) -> bool {
         self.handle.ended.borrow().is_some()
+    }
+
+    fn until_founded(&self) -> BoxFuture<'static, ()> {
+        let mut status = self.handle.run().verifier.status.subscribe();
+        Box::pin(async move { drop(status.wait_for(|status| status.id.is_some()).await) })
     }
 
     fn problem(&self) -> Option<String> {

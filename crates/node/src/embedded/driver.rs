@@ -27,10 +27,13 @@ use crate::{Host, HostError, Node, StartError, StopReason};
 const TASK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for which a turn waits for the event loops of logs.
 const LOOK_TIMEOUT: Duration = Duration::from_millis(200);
-/// Shortest time between two turns, so that one turn takes the results of many tasks.
-const TURN_GAP: Duration = Duration::from_millis(10);
-/// The same for each copy, because a turn looks at all of them. The keeper's own pause is the limit.
+/// Mean time between two turns while much happens, so that one turn takes the results of many
+/// tasks: at least and at most.
+const TURN_GAP: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(100));
+/// The same for each copy, because a turn looks at all of them.
 const COPY_GAP: Duration = Duration::from_micros(500);
+/// Number of turns that may follow each other without that gap. A new log needs about as many.
+const BURST: u32 = 8;
 /// Number of questions that wait for the driver. Further callers wait for them.
 const QUESTIONS_MAX: usize = 64;
 /// First byte of a message between programs. No message between keepers begins with it.
@@ -65,6 +68,10 @@ pub struct Driver<P: Program> {
     tasks: JoinSet<Event<P>>,
     asker: Asker<P>,
     questions: mpsc::Receiver<Event<P>>,
+    /// Time by which the gaps behind all turns so far would have passed.
+    gaps_end: Instant,
+    /// `false` while the last event gives the keeper nothing to do.
+    wants_turn: bool,
     /// Tells of the end of each turn.
     turns: watch::Sender<()>,
 }
@@ -162,6 +169,8 @@ impl<P: Program> Driver<P> {
             tasks: JoinSet::new(),
             asker: Asker(asker),
             questions,
+            gaps_end: Instant::now(),
+            wants_turn: false,
             turns: watch::Sender::new(()),
         })
     }
@@ -270,6 +279,10 @@ impl<P: Program> Driver<P> {
         self.taken = catalog.filter(|it| self.is_taken(it)).or(self.taken.take());
     }
 
+    fn gap(&self) -> Duration {
+        (COPY_GAP * self.local.copies.len() as u32).clamp(TURN_GAP.0, TURN_GAP.1)
+    }
+
     /// Takes messages and events until the next turn is due.
     async fn wait(&mut self) -> Result<(), StopReason> {
         let (began, seen) = (Instant::now(), self.seen.0);
@@ -283,16 +296,21 @@ impl<P: Program> Driver<P> {
             }
         };
         let (mut changed, mut until) = (Box::pin(changed), began + self.keeper.pause());
-        let gap = TURN_GAP.max(COPY_GAP * self.local.copies.len() as u32);
-        let (host, soon) = (self.host.clone(), until.min(began + gap));
+        let gap = self.gap().min(self.keeper.pause());
+        self.gaps_end = (self.gaps_end.max(began) + gap).min(began + gap * (BURST + 1));
+        let soon = began + (self.gaps_end - began).saturating_sub(gap * BURST);
+        let host = self.host.clone();
         loop {
             tokio::select! {
                 biased;
                 () = sleep_until(until) => return Ok(()),
                 error = host.failed() => return Err(StopReason::Journal(error)),
                 Some(done) = self.tasks.join_next() => {
+                    self.wants_turn = true;
                     done.map_err(|_| StopReason::Aborted)?(self);
-                    until = soon;
+                    if self.wants_turn {
+                        until = soon;
+                    }
                 }
                 () = &mut changed, if until != soon => until = soon,
                 Some((from, message)) = self.mailbox.received.recv() => match &message[..] {
@@ -415,7 +433,12 @@ impl<P: Program> Driver<P> {
         spawn_blocking_in(&mut self.tasks, move || {
             let saved = files::save_catalog(&dir, history, &catalog);
             Box::new(move |this: &mut Self| match saved {
-                Ok(()) => this.keeper.on_saved(true),
+                Ok(()) => {
+                    this.wants_turn = false;
+                    // The file has all logs, so one write serves more changes the more there are.
+                    let pause = COPY_GAP * this.keeper.catalog().logs.len() as u32;
+                    this.spawn(sleep(pause), |this, ()| this.keeper.on_saved(true));
+                }
                 Err(error) => {
                     tracing::warn!(%error, "cannot store the catalog: trying again");
                     this.spawn(sleep(5 * TASK_TIMEOUT), |this, ()| {
@@ -459,6 +482,7 @@ impl<P: Program> Driver<P> {
 
     fn open_copy(&mut self, id: CopyId, opening: Opening) {
         let is_stored = opening.policy.durability != Durability::Memory;
+        let is_founding = opening.founds && opening.voters.len() > 1;
         let log = opening.name.clone();
         self.names.insert(id, log.clone());
         let open = self.program.open(self.host.clone(), id, opening);
@@ -467,6 +491,11 @@ impl<P: Program> Driver<P> {
             match opened {
                 Ok(open) => {
                     copy.is_stored = is_stored;
+                    if is_founding {
+                        this.wants_turn = false;
+                        let founded = timeout(TASK_TIMEOUT, open.node.until_founded());
+                        this.spawn(founded, |_, _| ());
+                    }
                     this.open.insert(id, open);
                     if id == CopyId::CATALOG {
                         (this.log, this.seen.1) = (this.host.get(&P::name(id)), false);

@@ -10,6 +10,8 @@
     reason = "machines get real folders, also in a simulation"
 )]
 
+use std::collections::HashSet;
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
@@ -42,8 +44,9 @@ pub(crate) fn of_copy(host: &Path, copy: &str) -> PathBuf {
 
 /// Deletes the folders of all copies but these. Blocks.
 pub(crate) fn remove_orphans(host: &Path, copies: &[String]) {
+    let copies: HashSet<_> = copies.iter().map(OsStr::new).collect();
     remove_all_but(&host.join(STATE), &|path| {
-        copies.iter().any(|copy| path.ends_with(copy))
+        path.file_name().is_some_and(|name| copies.contains(name))
     });
 }
 

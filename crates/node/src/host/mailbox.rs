@@ -48,7 +48,9 @@ impl Host {
     #[cfg_attr(not(feature = "policy"), expect(dead_code, reason = "for `Cluster`"))]
     pub(crate) fn keep_space_of(&self, state: Weak<impl Rebuilt + 'static>) {
         let mut states = lock(&self.state.states);
-        states.retain(|state| state.strong_count() > 0);
+        if states.len() == states.capacity() {
+            states.retain(|state| state.strong_count() > 0);
+        }
         states.push(state);
     }
 

@@ -45,7 +45,6 @@ pub(super) const FOR_HOST: u8 = 128;
 
 /// Receiver of all frames on the shared connections.
 pub(crate) struct Router {
-    /// The hasher is fixed, so that a simulation can repeat their order.
     routes: RwLock<HashMap<LogName, Arc<Route>, BuildHasherDefault<DefaultHasher>>>,
     /// Queue of the frames for the host itself, once somebody reads them.
     pub(super) mailbox: OnceLock<mpsc::Sender<(NodeId, Bytes)>>,
@@ -158,6 +157,10 @@ impl Router {
         }
     }
 
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "the hasher is fixed, so the order repeats"
+    )]
     fn all_routes(&self) -> Vec<Arc<Route>> {
         let routes = self.routes.read().unwrap_or_else(PoisonError::into_inner);
         routes.values().cloned().collect()

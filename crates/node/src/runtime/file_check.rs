@@ -20,6 +20,8 @@ const BYTES_PER_SECOND: u32 = 8 << 20;
 const PAUSE: Duration = Duration::from_secs(3600);
 /// Time until the next check after damage was found.
 const REPEAT: Duration = Duration::from_secs(10);
+/// Shortest wait, so that one pass over all directories finds those that were added together.
+const GRAIN: Duration = Duration::from_secs(1);
 
 /// Result of checking the member's files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -120,7 +122,9 @@ impl FileChecker {
             span: Span::current(),
         });
         let mut all = lock(&self.queue.0.directories);
-        all.retain(|one| one.strong_count() > 0);
+        if all.len() == all.capacity() {
+            all.retain(|one| one.strong_count() > 0);
+        }
         all.push(Arc::downgrade(&directory));
         drop(all);
         Checked {
@@ -156,16 +160,17 @@ impl Queue {
                 .iter()
                 .filter_map(Weak::upgrade)
                 .collect();
-            let due = all
-                .into_iter()
-                .filter_map(|one| Some(((*lock(&one.due))?, Arc::clone(&one))));
-            match due.min_by_key(|(at, _)| *at) {
-                Some((at, one)) if at <= Instant::now() => one.span.in_scope(|| self.check(&one)),
-                // A directory that is added meanwhile is due later than this.
-                next => {
-                    let pause = next.map_or(PAUSE, |(at, _)| at - Instant::now());
-                    wait_for(pause, self.changed.notified()).await;
+            let (now, mut next) = (Instant::now(), Instant::now() + PAUSE);
+            for one in all {
+                let due = *lock(&one.due);
+                if due.is_some_and(|at| at <= now) && !self.stopping.load(Ordering::Acquire) {
+                    one.span.in_scope(|| self.check(&one));
                 }
+                next = due.map_or(next, |at| at.min(next));
+            }
+            // A directory that is added meanwhile is due later than this.
+            if next > now {
+                wait_for((next - now).max(GRAIN), self.changed.notified()).await;
             }
         }
     }
@@ -215,11 +220,13 @@ impl LastCheck {
     }
 
     pub(crate) fn result(&self) -> FileCheck {
-        let all: Vec<_> = self.0.iter().map(|one| lock(&one.result).clone()).collect();
-        FileCheck {
-            completed: all.iter().map(|one| one.completed).min().flatten(),
-            damaged: all.into_iter().flat_map(|one| one.damaged).collect(),
+        let mut all = self.0.iter().map(|one| lock(&one.result));
+        let mut result = all.next().map(|first| first.clone()).unwrap_or_default();
+        for further in all {
+            result.completed = result.completed.min(further.completed);
+            result.damaged.extend_from_slice(&further.damaged);
         }
+        result
     }
 
     /// Returns the number of the checks that have found damage.
