@@ -1,4 +1,4 @@
-//! Cost of 1 and of 256 idle logs on three hosts in three processes, and the time without service after one is killed. Linux only.
+//! Cost of 1 and of 1,000 idle logs on three hosts in three processes, and the time without service after one is killed. Linux only.
 //!
 //! Half of the logs use Raft, and half Multi-Paxos. The directories are made as in the benchmark `logs`.
 
@@ -141,6 +141,6 @@ fn main() {
         [role, dir, count, earlier @ ..] if role == "host" => {
             host(dir, count.parse().expect("a number"), earlier);
         }
-        _ => [1, 256].into_iter().for_each(measure),
+        _ => [1, 1000].into_iter().for_each(measure),
     }
 }

@@ -315,7 +315,7 @@ pub trait ReplicatedLog: Sized {
     }
 
     /// Returns the interval of its heartbeats, if the log has [`Self::on_host_heard`] and
-    /// [`Self::skip_heartbeat`]. The heartbeats of its host can then stand for its own.
+    /// [`Self::set_next_heartbeat`]. The heartbeats of its host can then stand for its own.
     #[doc(hidden)]
     fn heartbeat_interval(&self) -> Option<Duration> {
         None
@@ -330,10 +330,10 @@ pub trait ReplicatedLog: Sized {
         let _ = (peer, at);
     }
 
-    /// Puts the next heartbeat off by one interval, as if one had been sent now and got lost.
+    /// Sets the time of the next heartbeat. If that is later than usual, it is as if some got lost.
     #[doc(hidden)]
-    fn skip_heartbeat(&mut self, now: Instant) {
-        let _ = now;
+    fn set_next_heartbeat(&mut self, at: Instant) {
+        let _ = at;
     }
 
     /// Lets a founder campaign without waiting for its election timeout, unless an election has

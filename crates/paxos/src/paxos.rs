@@ -417,8 +417,8 @@ impl ReplicatedLog for Paxos {
         }
     }
 
-    fn skip_heartbeat(&mut self, now: Instant) {
-        self.elector.beat_due = now + self.config.heartbeat_interval;
+    fn set_next_heartbeat(&mut self, at: Instant) {
+        self.elector.beat_due = at;
     }
 
     fn campaign_first(&mut self, now: Instant) {

@@ -400,9 +400,9 @@ impl ReplicatedLog for PrimaryBackup {
         }
     }
 
-    fn skip_heartbeat(&mut self, now: Instant) {
+    fn set_next_heartbeat(&mut self, at: Instant) {
         if let Role::Primary(primary) = &mut self.role {
-            primary.heartbeat_due = now + self.config.heartbeat_interval;
+            primary.heartbeat_due = at;
         }
     }
 

@@ -416,9 +416,9 @@ impl ReplicatedLog for Raft {
         }
     }
 
-    fn skip_heartbeat(&mut self, now: Instant) {
+    fn set_next_heartbeat(&mut self, at: Instant) {
         if let Role::Leader(leader) = &mut self.role {
-            leader.heartbeat_due = now + self.config.heartbeat_interval;
+            leader.heartbeat_due = at;
         }
     }
 

@@ -21,3 +21,4 @@ mod own_machine;
 mod replay;
 mod rest;
 mod upgrade;
+mod vouching;

@@ -6,7 +6,7 @@ use quorate::{Applied, Client, ReadLevel, ReadOptions};
 use serde::de::DeserializeOwned;
 
 use crate::rules::Rules;
-use crate::state::{STATE_QUERY, State, hash_migration};
+use crate::state::{STATE_QUERY, State, VERSION_QUERY, hash_migration};
 use crate::statement::{Command, Work};
 use crate::{Error, Output, RowsWatch, SqlError, Sqlite, Statement, Value};
 
@@ -168,7 +168,7 @@ impl Database {
 
     /// Returns the number of applied migrations.
     async fn applied(&self) -> Result<usize, Error> {
-        let version = self.read(ReadLevel::Linearizable, "PRAGMA user_version", Vec::new());
+        let version = self.read(ReadLevel::Linearizable, VERSION_QUERY, Vec::new());
         Ok(version.await?.reply.rows()?.pop().unwrap_or_default())
     }
 

@@ -17,7 +17,7 @@ use crate::disk_space::free_bytes;
 use crate::readers::Readers;
 use crate::rules::Rules;
 use crate::snapshot::{Snapshot, write_pages};
-use crate::state::{STATE_QUERY, State};
+use crate::state::{STATE_QUERY, State, VERSION_QUERY};
 use crate::statement::Command;
 use crate::vfs::{Vfs, with_time};
 use crate::writer::Writer;
@@ -74,6 +74,10 @@ impl Sqlite {
             ..Output::default()
         })
     }
+}
+
+fn is_for_version(query: &Statement) -> bool {
+    query.sql == VERSION_QUERY && query.params.is_empty()
 }
 
 impl StateMachine for Sqlite {
@@ -178,6 +182,16 @@ impl ClusterMachine for Sqlite {
         if let Some(answer) = self.answer_on_state(&query) {
             return Ok(answer);
         }
+        if is_for_version(&query) {
+            let version = self
+                .vfs
+                .unless_damaged(self.writer.connection.own(VERSION_QUERY))?;
+            return Ok(Output {
+                columns: vec!["user_version".to_owned()],
+                values: vec![vec![version.into()]],
+                ..Output::default()
+            });
+        }
         self.readers
             .view()?
             .answer(&query, self.writer.nested_bytes)
@@ -188,7 +202,7 @@ impl ClusterMachine for Sqlite {
     }
 
     fn view_for(&self, query: &Statement) -> Option<QueryView<Statement, Self::Answer>> {
-        if query.sql == STATE_QUERY {
+        if query.sql == STATE_QUERY || is_for_version(query) {
             return None;
         }
         let view = self.readers.view();

@@ -8,6 +8,9 @@ use crate::rules::Rules;
 
 /// Query whose answer is the encoded [`State`]. Under the first rules, it is refused.
 pub(crate) const STATE_QUERY: &str = "PRAGMA quorate_state";
+/// Query for the number of applied migrations. A program asks that of all its databases when it
+/// starts, so it opens no reader.
+pub(crate) const VERSION_QUERY: &str = "PRAGMA user_version";
 
 /// Snapshots and closed folders store it by postcard.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

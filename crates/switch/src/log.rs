@@ -456,7 +456,7 @@ impl ReplicatedLog for SwitchableLog {
         fn expect_snapshot(&mut self, snapshot: SnapshotMeta, configured: Option<(Position, Configuration)>);
         fn keep_offer(&mut self, snapshot: SnapshotMeta) -> bool;
         fn on_host_heard(&mut self, peer: NodeId, at: Instant);
-        fn skip_heartbeat(&mut self, now: Instant);
+        fn set_next_heartbeat(&mut self, at: Instant);
         fn campaign_first(&mut self, now: Instant);
         fn on_round_trip(&mut self, peer: NodeId, trip: Duration);
         fn on_sender(&mut self, now: Instant, from: NodeId, info: &SenderInfo);

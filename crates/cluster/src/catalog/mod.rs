@@ -441,7 +441,10 @@ impl Catalog {
 
     /// Returns the zone of a host.
     pub fn zone_of(&self, host: NodeId) -> &str {
-        self.hosts.get(&host).map_or("", |it| &it.record.zone)
+        // The pointer of an empty `String` dangles, which makes glibc's comparison slow.
+        const NONE: &str = " ".split_at(0).0;
+        let zone = self.hosts.get(&host).map(|it| it.record.zone.as_str());
+        zone.filter(|zone| !zone.is_empty()).unwrap_or(NONE)
     }
 
     /// Returns the hosts that are not removed.

@@ -134,8 +134,8 @@ impl Keeper {
                 self.retire(*id, copy);
             }
         }
-        let is_founding = |(id, it): &(&CopyId, &Kept)| it.is_founding(now, local.copies.get(id));
-        self.foundings = self.copies.iter().filter(is_founding).count();
+        let unborn = self.copies.iter().filter(|(_, it)| !it.progress.serves);
+        self.foundings = self.count_foundings(unborn.map(|(id, _)| *id), local);
         // All hosts take the logs in this order, so they found the same ones at about the same time.
         for (id, log) in catalog.all_logs().filter(|(_, it)| catalog.is_on(it, own)) {
             self.keep(CopyId::new(id, log.birth), log, local);
@@ -144,9 +144,22 @@ impl Keeper {
         self.prepare_seals(local);
     }
 
+    /// Returns the number of these copies that are founding their logs.
+    pub(super) fn count_foundings(
+        &self,
+        copies: impl Iterator<Item = CopyId>,
+        local: &Local,
+    ) -> usize {
+        let is_founding = |id: &CopyId| {
+            let kept = self.copies.get(id);
+            kept.is_some_and(|kept| kept.is_founding(self.now(), local.copies.get(id)))
+        };
+        copies.filter(is_founding).count()
+    }
+
     /// Serves no log that is about to be replaced while this host might not learn of that. It stops
     /// before the others count it as silent, and so before the restore returns.
-    fn hold_replaced_logs(&mut self) {
+    pub(super) fn hold_replaced_logs(&mut self) {
         let voters = self.configuration.voters();
         let heard = voters
             .iter()
@@ -163,7 +176,7 @@ impl Keeper {
     }
 
     /// Takes the next step for a copy that this host has to run.
-    fn keep(&mut self, id: CopyId, log: &Log, local: &Local) {
+    pub(super) fn keep(&mut self, id: CopyId, log: &Log, local: &Local) {
         let (copy, kept) = (local.copies.get(&id), self.copies.entry(id).or_default());
         kept.unwanted_since = None;
         if copy.is_none() {

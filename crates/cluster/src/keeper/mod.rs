@@ -6,6 +6,7 @@
 //! | `refusals.rs` | which hosts belong to another cluster |
 //! | `copies.rs` | which copies are opened, serve, and are deleted |
 //! | `leader.rs`, `members.rs` | the steps by which a leader moves its log |
+//! | `new_logs.rs` | the short turns that new logs get in between |
 //! | `follower.rs` | when a follower takes the lead |
 //! | `progress.rs` | whether an own copy is live, catching up or stalled |
 //! | `notes.rs` | which troubles it tells of, and which leave this host ready |
@@ -18,6 +19,7 @@ mod follower;
 mod joining;
 mod leader;
 mod members;
+mod new_logs;
 mod notes;
 mod progress;
 mod refusals;
@@ -53,7 +55,7 @@ const TICK: (Duration, Duration) = (Duration::from_millis(100), Duration::from_m
 /// Time between two turns with [`Settings::is_for_tests`].
 const TEST_TICK: Duration = Duration::from_millis(15);
 /// Number of copies beyond which an idle host takes only the turns that its reports need, because
-/// each turn looks at all copies.
+/// each turn looks at all copies. Two of them still fit into the time after which a link counts as cut.
 const MANY_COPIES: usize = 256;
 /// Time within which all running hosts are heard: they dial at least once a second.
 const LISTENING: Duration = Duration::from_secs(5);
@@ -101,6 +103,11 @@ pub struct Keeper {
     copy_count: usize,
     /// Number of logs that this host is founding.
     foundings: usize,
+    /// Logs that get short turns, and the last log that any turn has seen.
+    new_logs: BTreeSet<LogId>,
+    last_seen: LogId,
+    /// `true` if the last short turn could not propose its orders yet.
+    has_held_orders: bool,
     /// Numbers of the changes that have their turn.
     due: BTreeSet<u32>,
     planner: Option<Planner>,
@@ -158,6 +165,9 @@ impl Keeper {
             copies: BTreeMap::new(),
             copy_count: 0,
             foundings: 0,
+            new_logs: BTreeSet::new(),
+            last_seen: LogId::CATALOG,
+            has_held_orders: false,
             due: BTreeSet::new(),
             planner: None,
             sent: Sent::new(run),
@@ -188,6 +198,7 @@ impl Keeper {
         self.due = self.catalog.due().map(|it| it.0).collect();
         self.pass_leads(local);
         self.keep_copies(local);
+        self.note_new_logs();
         self.copy_count = self.copies.len();
         self.judge_copies(local);
         self.report(local);
@@ -216,7 +227,7 @@ impl Keeper {
         if self.is_busy || self.settings.is_for_tests {
             self.busy_pause()
         } else if self.copy_count > MANY_COPIES {
-            TICK.1.saturating_mul(2)
+            TICK.1.saturating_mul(3)
         } else {
             TICK.1
         }

@@ -78,6 +78,8 @@ pub(crate) struct Planner {
     usable: (Vec<NodeId>, Instant),
     /// Time from the first to the last of the splits that have followed each other.
     splits: Option<Range<Instant>>,
+    /// Sizes of the copies and numbers of the leads on each host, as of the last orders.
+    loads: Option<(Loads, Loads)>,
 }
 
 /// Changes of one log that have failed since the last that was done.
@@ -104,6 +106,7 @@ impl Planner {
             waiting: BTreeMap::new(),
             usable: (Vec::new(), now),
             splits: None,
+            loads: None,
         }
     }
 
@@ -164,11 +167,40 @@ impl Planner {
                 plan.change(view, id, hosts, "evening out the hosts".to_owned(), true);
             }
         }
+        self.loads = Some((plan.loads, plan.leads));
         if catalog.is_managed {
             let is_live = |host, copy| view.heard.is_live(host, copy);
             let chosen = balance::choose_leaders(view, evens, is_live);
             orders.extend(chosen.into_iter().map(|(id, host)| Order::Prefer(id, host)));
         }
+    }
+
+    /// Names the first founders of these `logs` between two plans.
+    pub(crate) fn found_new_logs(
+        &mut self,
+        view: &View<'_>,
+        logs: &[(LogId, &Log)],
+        orders: &mut Vec<Order>,
+    ) {
+        let Some((sizes, leads)) = self.loads.take() else {
+            return;
+        };
+        let mut plan = Plan {
+            orders,
+            loads: sizes,
+            leads,
+            sending: Loads::new(),
+            getting: Loads::new(),
+        };
+        for (id, log) in logs
+            .iter()
+            .filter(|(_, log)| log.founders.is_empty() && log.history.is_none())
+        {
+            if let Ok(founders) = view.founders(log, &plan, &Failures::new()) {
+                plan.found(view, *id, log, founders);
+            }
+        }
+        self.loads = Some((plan.loads, plan.leads));
     }
 
     /// Returns `true` while a log is filled from another, and for long enough afterwards that the

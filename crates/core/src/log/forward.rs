@@ -68,8 +68,8 @@ macro_rules! forward_log {
             $crate::ReplicatedLog::on_host_heard(&mut self.$log, peer, at);
         }
 
-        fn skip_heartbeat(&mut self, now: $crate::Instant) {
-            $crate::ReplicatedLog::skip_heartbeat(&mut self.$log, now);
+        fn set_next_heartbeat(&mut self, at: $crate::Instant) {
+            $crate::ReplicatedLog::set_next_heartbeat(&mut self.$log, at);
         }
 
         fn campaign_first(&mut self, now: $crate::Instant) {

@@ -1,6 +1,6 @@
 //! The [`Program`] of a [`Cluster`](crate::Cluster): the state machines of a user, and a log for the catalog.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -101,6 +101,7 @@ impl Program for Typed {
     type Copy = Receiver;
 
     const PREFIX: &'static str = "log-";
+    const TAKES_SHORT_TURNS: bool = true;
 
     fn catalog(machine: &AnyMachine) -> Option<Arc<Catalog>> {
         Some(Arc::new(machine.downcast::<Catalog>().clone()))
@@ -219,7 +220,7 @@ impl Program for Typed {
     }
 
     fn publish(driver: &mut Driver<Self>) {
-        let health = driver.keeper().view();
+        let mut health = driver.keeper().view();
         let logs = local_logs(driver).into_iter();
         let now = driver.now();
         let service = driver.program.service.update(now, &health, logs);
@@ -271,21 +272,45 @@ impl Program for Typed {
                 _ => {}
             }
         }
-        let mut view = View {
-            cluster: keeper.cluster(),
-            catalog: Arc::clone(keeper.catalog()),
-            names: HashMap::new(),
-            health,
-            log,
-            is_leaderless: service.leaderless.contains(&LogId::CATALOG),
-            is_outdated: keeper.has_older_catalog(),
-            hosts: places_of_hosts(driver),
-            serving: serving.into_iter().collect(),
-        };
-        // The former view is freed outside the lock.
-        driver
-            .program
-            .view
-            .send_modify(|present| view = present.advance(std::mem::take(&mut view)));
+        let hosts = places_of_hosts(driver);
+        let mut serving = serving.into_iter().collect();
+        // What is large is freed outside the lock.
+        let mut former = None;
+        driver.program.view.send_modify(|view| {
+            view.cluster = keeper.cluster();
+            former = Some(view.set_catalog(keeper.catalog()));
+            std::mem::swap(&mut view.health, &mut health);
+            view.log = log;
+            view.is_leaderless = service.leaderless.contains(&LogId::CATALOG);
+            view.is_outdated = keeper.has_older_catalog();
+            view.hosts = hosts;
+            std::mem::swap(&mut view.serving, &mut serving);
+        });
+    }
+
+    fn publish_new_logs(driver: &mut Driver<Self>, copies: &[CopyId]) {
+        let keeper = driver.keeper();
+        let serving = copies
+            .iter()
+            .filter(|id| keeper.serves(**id))
+            .filter_map(|id| {
+                let Receiver::Clients { calls, fence, .. } = &driver.open.get(id)?.own else {
+                    return None;
+                };
+                let copy = Serving {
+                    history: driver.copies().get(id)?.log.as_ref()?.history?,
+                    // It has had no time to fall behind.
+                    presence: Presence::Live,
+                    takes_writes: true,
+                    calls: Arc::clone(calls),
+                    fence: Arc::clone(fence),
+                };
+                Some((*id, copy))
+            });
+        let mut former = None;
+        driver.program.view.send_modify(|view| {
+            former = Some(view.set_catalog(keeper.catalog()));
+            view.serving.extend(serving);
+        });
     }
 }

@@ -40,7 +40,8 @@ pub(super) struct View {
     /// History of the catalog.
     pub(super) cluster: Option<u64>,
     pub(super) catalog: Arc<Catalog>,
-    pub(super) names: Names,
+    names: Names,
+    /// As of the last full turn, so it may lack the newest logs.
     pub(super) health: Arc<Health>,
     /// `None` until a quorum has confirmed the catalog.
     pub(super) log: Option<Arc<CatalogLog>>,
@@ -66,15 +67,14 @@ pub(super) struct Serving {
 }
 
 impl View {
-    /// Replaces this view by the `next`, and brings the index of names up to date. Returns the former view.
-    pub(super) fn advance(&mut self, next: Self) -> Self {
-        let mut former = std::mem::replace(self, next);
-        self.names = std::mem::take(&mut former.names);
-        if !Arc::ptr_eq(&former.catalog, &self.catalog) {
-            for (_, name) in names_only_in(&former.catalog, &self.catalog) {
+    /// Replaces the catalog, and brings the index of names up to date. Returns the former catalog.
+    pub(super) fn set_catalog(&mut self, catalog: &Arc<Catalog>) -> Arc<Catalog> {
+        let former = std::mem::replace(&mut self.catalog, Arc::clone(catalog));
+        if !Arc::ptr_eq(&former, catalog) {
+            for (_, name) in names_only_in(&former, catalog) {
                 self.names.remove(name);
             }
-            for (id, name) in names_only_in(&self.catalog, &former.catalog) {
+            for (id, name) in names_only_in(catalog, &former) {
                 self.names.insert(name.to_owned(), id);
             }
         }
@@ -164,8 +164,7 @@ pub(super) struct Front {
     pub(super) request_bytes_max: u64,
 }
 
-/// Catalog in which a name was looked up, and the log that has it. The catalog may lack all but its
-/// serial number and that log.
+/// Catalog in which a name was looked up, and the log that has it.
 pub(super) type Named = (Arc<Catalog>, Option<LogId>);
 
 impl Front {
@@ -191,12 +190,7 @@ impl Front {
                 return (last, known);
             }
             let id = catalog.find(&name).map(|(id, _)| id);
-            let mut excerpt = Catalog::default();
-            excerpt.serial = catalog.serial;
-            excerpt
-                .logs
-                .extend(id.map(|id| (id, Arc::clone(&catalog.logs[&id]))));
-            (Arc::new(excerpt), id)
+            (Arc::new(catalog.clone()), id)
         });
         timeout(READ_TIMEOUT, read).await.ok()?.ok()
     }

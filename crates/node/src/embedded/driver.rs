@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::{Action, CopyId, CopyState, Keeper, Local, Opening, Order, Settings, Task};
+use quorate_cluster::{
+    Action, CopyId, CopyState, Keeper, Local, LogId, Opening, Order, Settings, Task,
+};
 use quorate_core::{Durability, NodeId, Position, ReadLevel};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -17,6 +19,7 @@ use super::copy::{self, AnyNode, OpenCopy};
 use super::program::Program;
 use super::{ClusterEnd, files};
 use crate::host::mailbox::Mailbox;
+use crate::runtime::BoxFuture;
 use crate::runtime::background::enqueue;
 use crate::runtime::blocking;
 use crate::runtime::clock::unix_time;
@@ -27,13 +30,13 @@ use crate::{Host, HostError, Node, StartError, StopReason};
 const TASK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for which a turn waits for the event loops of logs.
 const LOOK_TIMEOUT: Duration = Duration::from_millis(200);
-/// Mean time between two turns while much happens, so that one turn takes the results of many
-/// tasks: at least and at most.
-const TURN_GAP: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(100));
+/// Time between two turns while much happens, at least and at most. So one turn takes the results of
+/// many tasks.
+const TURN_GAP: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(600));
 /// The same for each copy, because a turn looks at all of them.
-const COPY_GAP: Duration = Duration::from_micros(500);
-/// Number of turns that may follow each other without that gap. A new log needs about as many.
-const BURST: u32 = 8;
+const COPY_GAP: Duration = Duration::from_micros(250);
+/// Number of short turns that fit into that time. They copy the catalog, and so grow with it, too.
+const SHORT_TURNS: u32 = 50;
 /// Number of questions that wait for the driver. Further callers wait for them.
 const QUESTIONS_MAX: usize = 64;
 /// First byte of a message between programs. No message between keepers begins with it.
@@ -68,10 +71,6 @@ pub struct Driver<P: Program> {
     tasks: JoinSet<Event<P>>,
     asker: Asker<P>,
     questions: mpsc::Receiver<Event<P>>,
-    /// Time by which the gaps behind all turns so far would have passed.
-    gaps_end: Instant,
-    /// `false` while the last event gives the keeper nothing to do.
-    wants_turn: bool,
     /// Tells of the end of each turn.
     turns: watch::Sender<()>,
 }
@@ -169,8 +168,6 @@ impl<P: Program> Driver<P> {
             tasks: JoinSet::new(),
             asker: Asker(asker),
             questions,
-            gaps_end: Instant::now(),
-            wants_turn: false,
             turns: watch::Sender::new(()),
         })
     }
@@ -283,45 +280,92 @@ impl<P: Program> Driver<P> {
         (COPY_GAP * self.local.copies.len() as u32).clamp(TURN_GAP.0, TURN_GAP.1)
     }
 
-    /// Takes messages and events until the next turn is due.
-    async fn wait(&mut self) -> Result<(), StopReason> {
-        let (began, seen) = (Instant::now(), self.seen.0);
-        let news = self.news.clone();
-        let log = self.log.clone();
-        let changed = async {
+    /// Returns a future that ends once the catalog may differ from that of the last look.
+    fn catalog_changed(&self) -> BoxFuture<'static, ()> {
+        let (news, log, seen) = (self.news.clone(), self.log.clone(), self.seen.0);
+        Box::pin(async move {
             match (news, log) {
                 (Some(mut news), _) => drop(news.changed().await),
                 (None, Some(log)) => drop(log.await_applied(|applied| applied != seen).await),
                 (None, None) => pending().await,
             }
-        };
-        let (mut changed, mut until) = (Box::pin(changed), began + self.keeper.pause());
-        let gap = self.gap().min(self.keeper.pause());
-        self.gaps_end = (self.gaps_end.max(began) + gap).min(began + gap * (BURST + 1));
-        let soon = began + (self.gaps_end - began).saturating_sub(gap * BURST);
-        let host = self.host.clone();
+        })
+    }
+
+    /// Takes messages and events until the next turn is due, and short turns in between.
+    async fn wait(&mut self) -> Result<(), StopReason> {
+        for _ in 0..self.questions.len() {
+            if let Ok(question) = self.questions.try_recv() {
+                question(self);
+            }
+        }
+        let (began, gap, host) = (Instant::now(), self.gap(), self.host.clone());
+        let mut until = began + self.keeper.pause().max(gap);
+        let mut changed = self.catalog_changed();
+        let mut next_short_turn = began;
+        let mut has_news = false;
+        // After a short turn, the health is older than the catalog, so questions wait.
+        let mut is_consistent = true;
         loop {
             tokio::select! {
                 biased;
                 () = sleep_until(until) => return Ok(()),
                 error = host.failed() => return Err(StopReason::Journal(error)),
                 Some(done) = self.tasks.join_next() => {
-                    self.wants_turn = true;
                     done.map_err(|_| StopReason::Aborted)?(self);
-                    if self.wants_turn {
-                        until = soon;
+                    has_news = true;
+                }
+                () = &mut changed => {
+                    changed = Box::pin(pending());
+                    has_news = true;
+                }
+                () = sleep_until(next_short_turn), if has_news => {
+                    let has_turned = P::TAKES_SHORT_TURNS && self.take_short_turn().await;
+                    let now = Instant::now();
+                    // A new log must not have to wait for the end of a full turn.
+                    until = until.min(if has_turned { now } else { began } + gap);
+                    is_consistent &= !has_turned;
+                    has_news = has_turned && self.keeper.needs_short_turn();
+                    next_short_turn = now + gap / SHORT_TURNS;
+                    if P::TAKES_SHORT_TURNS {
+                        changed = self.catalog_changed();
                     }
                 }
-                () = &mut changed, if until != soon => until = soon,
                 Some((from, message)) = self.mailbox.received.recv() => match &message[..] {
                     [FOR_PROGRAM, rest @ ..] if self.is_member(from) => {
                         self.program.on_message(from, rest);
                     }
                     all => self.keeper.receive(self.mailbox.clocks.now(), from, all),
                 },
-                Some(question) = self.questions.recv() => question(self),
+                Some(question) = self.questions.recv(), if is_consistent => question(self),
             }
         }
+    }
+
+    /// Takes the next steps for new logs. Returns `false` if there are none.
+    async fn take_short_turn(&mut self) -> bool {
+        self.look_at_catalog(Instant::now() + LOOK_TIMEOUT).await;
+        let logs = self.keeper.new_logs().chain([LogId::CATALOG]);
+        let open = logs.flat_map(|log| {
+            self.open
+                .range(CopyId::new(log, 0)..=CopyId::new(log, u32::MAX))
+        });
+        let mut copies = Vec::new();
+        for (id, open) in open {
+            let copy = self.local.copies.entry(*id).or_default();
+            describe(&self.program, *id, open, copy);
+            copies.push(*id);
+        }
+        let clock = self.mailbox.clocks.read();
+        let Some(actions) = self.keeper.short_turn(clock, &self.local) else {
+            return false;
+        };
+        self.note(self.looked_at.clone());
+        P::publish_new_logs(self, &copies);
+        for action in actions {
+            self.carry_out(action);
+        }
+        true
     }
 
     /// Brings `local` up to date.
@@ -329,6 +373,32 @@ impl<P: Program> Driver<P> {
         let until = Instant::now() + LOOK_TIMEOUT;
         let watched = self.open.iter().filter(|(id, _)| self.keeper.watches(**id));
         let asked: Vec<_> = watched.map(|(id, it)| (*id, it.node.progress())).collect();
+        self.look_at_catalog(until).await;
+        let mut peers = BTreeMap::new();
+        for (id, progress) in asked {
+            peers.insert(id, timeout_at(until, progress).await.unwrap_or_default());
+        }
+        self.open.retain(|id, open| {
+            let copy = self.local.copies.entry(*id).or_default();
+            describe(&self.program, *id, open, copy);
+            if let Some((state, peers)) = copy.log.as_mut().zip(peers.remove(id)) {
+                state.peers = peers;
+            }
+            copy.is_open
+        });
+        if !self.open.contains_key(&CopyId::CATALOG) {
+            self.log = None;
+            self.looked_at = None;
+            self.local.catalog = None;
+        }
+        // The first log has connections of its own.
+        let of_catalog = self.log.iter().flat_map(Node::refusals);
+        self.local.refusals = of_catalog
+            .chain(self.mailbox.transport.refusals())
+            .collect();
+    }
+
+    async fn look_at_catalog(&mut self, until: Instant) {
         // The news come before the status.
         if let Some(news) = &mut self.news {
             self.seen.1 &= !news.borrow_and_update().has_changed();
@@ -342,29 +412,6 @@ impl<P: Program> Driver<P> {
                 self.looked_at = catalog.unwrap_or(self.looked_at.take());
             }
         }
-        let mut peers = BTreeMap::new();
-        for (id, progress) in asked {
-            peers.insert(id, timeout_at(until, progress).await.unwrap_or_default());
-        }
-        self.open.retain(|id, open| {
-            let copy = self.local.copies.entry(*id).or_default();
-            copy.is_open = !open.node.has_ended();
-            let mut state = open.node.state();
-            state.peers = peers.remove(id).unwrap_or_default();
-            self.program.describe(*id, &open.own, &mut state);
-            // Nothing is left of a copy in memory that has ended.
-            copy.log = Some(state).filter(|_| copy.is_open || copy.is_stored);
-            copy.failure = open.node.problem();
-            copy.is_open
-        });
-        if !self.open.contains_key(&CopyId::CATALOG) {
-            (self.log, self.looked_at) = (None, None);
-        }
-        // The first log has connections of its own.
-        let of_catalog = self.log.iter().flat_map(Node::refusals);
-        self.local.refusals = of_catalog
-            .chain(self.mailbox.transport.refusals())
-            .collect();
         self.local.catalog = self.looked_at.as_ref().map(P::placement).cloned();
     }
 
@@ -434,7 +481,6 @@ impl<P: Program> Driver<P> {
             let saved = files::save_catalog(&dir, history, &catalog);
             Box::new(move |this: &mut Self| match saved {
                 Ok(()) => {
-                    this.wants_turn = false;
                     // The file has all logs, so one write serves more changes the more there are.
                     let pause = COPY_GAP * this.keeper.catalog().logs.len() as u32;
                     this.spawn(sleep(pause), |this, ()| this.keeper.on_saved(true));
@@ -492,7 +538,6 @@ impl<P: Program> Driver<P> {
                 Ok(open) => {
                     copy.is_stored = is_stored;
                     if is_founding {
-                        this.wants_turn = false;
                         let founded = timeout(TASK_TIMEOUT, open.node.until_founded());
                         this.spawn(founded, |_, _| ());
                     }
@@ -543,4 +588,13 @@ impl<P: Program> Driver<P> {
             this.keeper.on_done(id);
         });
     }
+}
+
+/// Brings the state of an open copy up to date, without its peers.
+fn describe<P: Program>(program: &P, id: CopyId, open: &OpenCopy<P::Copy>, copy: &mut CopyState) {
+    copy.is_open = !open.node.has_ended();
+    program.describe(id, &open.own, copy.log.insert(open.node.state()));
+    // Nothing is left of a copy in memory that has ended.
+    copy.log.take_if(|_| !copy.is_open && !copy.is_stored);
+    copy.failure = open.node.problem();
 }

@@ -28,6 +28,9 @@ pub trait Program: Sized + Send + 'static {
     /// Start of the names that the copies have on their [`Host`].
     const PREFIX: &'static str;
 
+    /// `true` if it has [`Self::publish_new_logs`].
+    const TAKES_SHORT_TURNS: bool = false;
+
     /// Returns the catalog in a state, if that has one.
     fn catalog(machine: &Self::Machine) -> Option<Self::Catalog>;
 
@@ -54,6 +57,9 @@ pub trait Program: Sized + Send + 'static {
     /// Lets clients use the copies that serve. It follows each turn of the keeper, before other
     /// hosts hear of that.
     fn publish(driver: &mut Driver<Self>);
+
+    /// Does the same for these copies, after a [short turn](quorate_cluster::Keeper::short_turn).
+    fn publish_new_logs(_driver: &mut Driver<Self>, _copies: &[CopyId]) {}
 
     /// Returns the name of a copy on its host.
     fn name(id: CopyId) -> String {

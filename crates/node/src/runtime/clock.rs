@@ -116,8 +116,13 @@ pub(crate) struct Alarm {
 impl Alarm {
     /// Longest wait of the timer.
     ///
-    /// If the host is suspended, a timer fires late by the time that it had left. This limits the delay.
-    const LONGEST: Duration = Duration::from_secs(1);
+    /// If the host is suspended, a timer fires late by the time that it had left. This limits the delay,
+    /// and still lets a log rest from one heartbeat to the next.
+    const LONGEST: Duration = Duration::from_secs(4);
+
+    /// Shift of the deadline from which on the timer follows at once. The log then rests, and
+    /// waking it for nothing would cost more.
+    const FAR: Duration = Duration::from_secs(1);
 
     /// A distant deadline has mostly moved when the timer fires. So the timers of many logs fire early and together, on this grid.
     const GRID: Duration = Duration::from_millis(25);
@@ -133,7 +138,8 @@ impl Alarm {
 
     /// Returns `true` if `deadline` has passed. Otherwise the task is woken at that time.
     pub(crate) fn poll(&mut self, deadline: Instant, context: &mut Context<'_>) -> bool {
-        if deadline < self.set {
+        let shift = deadline.since(self.set);
+        if deadline < self.set || (Self::FAR..Self::LONGEST).contains(&shift) {
             self.reset(deadline);
         }
         while self.sleep.as_mut().poll(context).is_ready() {

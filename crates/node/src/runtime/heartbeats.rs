@@ -43,13 +43,15 @@ pub(crate) struct Repeater {
 #[derive(Default)]
 struct Logs {
     all: Mutex<Vec<Weak<Shared>>>,
+    /// Number of those that are within their state machines. While there are none, nothing is due.
+    applying: AtomicU64,
     stopping: AtomicBool,
 }
 
 /// Last heartbeats of one log.
 pub(crate) struct Heartbeats {
     shared: Arc<Shared>,
-    _repeater: Arc<Repeater>,
+    repeater: Arc<Repeater>,
 }
 
 #[derive(Default)]
@@ -149,7 +151,7 @@ impl Repeater {
         all.push(Arc::downgrade(&shared));
         Heartbeats {
             shared,
-            _repeater: Arc::clone(self),
+            repeater: Arc::clone(self),
         }
     }
 }
@@ -186,6 +188,7 @@ impl Heartbeats {
 
     /// Records that commands are applied from now on.
     pub(crate) fn begin(&self, now: Instant) {
+        self.repeater.logs.applying.fetch_add(1, Ordering::Relaxed);
         self.shared
             .applying
             .store(now.as_nanos(), Ordering::Relaxed);
@@ -194,6 +197,7 @@ impl Heartbeats {
     /// Records that the event loop goes on.
     pub(crate) fn end(&self) {
         self.shared.applying.store(0, Ordering::Relaxed);
+        self.repeater.logs.applying.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -243,6 +247,10 @@ fn repeat(
     flush_journal: &dyn Fn(),
 ) {
     while !logs.stopping.load(Ordering::Acquire) {
+        if logs.applying.load(Ordering::Relaxed) == 0 {
+            thread::park_timeout(EVERY);
+            continue;
+        }
         let (now, all) = (clocks.now(), lock(&logs.all));
         let due: Vec<_> = all
             .iter()

@@ -234,8 +234,8 @@ impl<L: ReplicatedLog> ReplicatedLog for MemberLog<L> {
         either!(self, log => log.on_host_heard(peer, at));
     }
 
-    fn skip_heartbeat(&mut self, now: Instant) {
-        either!(self, log => log.skip_heartbeat(now));
+    fn set_next_heartbeat(&mut self, at: Instant) {
+        either!(self, log => log.set_next_heartbeat(at));
     }
 
     fn campaign_first(&mut self, now: Instant) {

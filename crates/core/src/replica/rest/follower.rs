@@ -5,13 +5,11 @@
 
 use core::time::Duration;
 
-use super::vouched::{Need, PERIOD, VALID, Word, facts_for};
+use super::vouched::{Need, PATIENCE, PERIOD, VALID, Word, facts_for};
 use crate::replica::Replica;
 use crate::replica::event::Effects;
 use crate::{Instant, NodeId, Relation, ReplicatedLog, StateMachine};
 
-/// Number of heartbeat intervals for which a follower waits for the commit index, or for an answer.
-const PATIENCE: u32 = 4;
 /// Time by which the heartbeat of a resting leader may be late.
 const SLACK: Duration = Duration::from_millis(400);
 
@@ -38,7 +36,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let patience = interval * PATIENCE;
         let mut due = word.arrived + PERIOD + SLACK;
         if awaits_commit {
-            due = due.min(word.arrived.max(self.rest.active_at) + patience);
+            // A leader that still waits for a quorum sends a heartbeat before that.
+            due = due.min(word.arrived.max(self.rest.active_at) + patience * 2);
         }
         let vouched = &mut self.rest.vouched;
         let is_due = due.max(vouched.sent_at + patience) <= now && !word.is_silent;

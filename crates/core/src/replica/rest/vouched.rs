@@ -27,12 +27,17 @@ use crate::{
 pub(super) const PERIOD: Duration = Duration::from_secs(3);
 /// Time for which the word of a member stands.
 pub(super) const VALID: Duration = Duration::from_secs(4);
+/// Number of heartbeat intervals in which work usually ends, also on a busy host. Heartbeats only
+/// follow after that, to find out what was lost.
+pub(super) const PATIENCE: u32 = 5;
 /// Time for which a log ticks after an order or a read from its lease.
 const AWAKE: Duration = Duration::from_secs(2);
 /// Silence of a host that an idle log sits out, and the span over which such logs wake after that.
 /// So busy logs elect first, and a short stall starts no thousand elections.
 const GRACE: Duration = Duration::from_millis(500);
 const SPREAD_MILLIS: u64 = 1000;
+/// Time within which further signs of a host are not worth telling the log.
+const GRAIN: Duration = Duration::from_millis(5);
 
 /// Contact of this host with another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +66,8 @@ pub(super) struct Vouched {
     /// End of the present rest.
     pub(super) until: Option<Instant>,
     awake_until: Instant,
+    /// `true` if the next heartbeat may be later than usual.
+    is_put_off: bool,
     /// `true` if the followers withhold their votes for a lease.
     has_leases: bool,
     /// `true` until a leader has sent a heartbeat, or a follower has asked for one.
@@ -80,6 +87,8 @@ pub(super) struct Word {
     pub(super) arrived: Instant,
     /// Last sign of the peer or its host.
     pub(super) heard: Instant,
+    /// Last such sign that the log was told of.
+    counted: Instant,
     pub(super) is_silent: bool,
 }
 
@@ -137,10 +146,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 vouched.owes_message = true;
             }
             let end = word.arrived + VALID;
-            if let Some(host) = host {
-                word.heard = word.heard.max(host.heard.min(now).min(end));
-            }
-            if leads == (relation == Relation::Follows) {
+            let heard = host.map_or(word.heard, |host| host.heard.min(now).min(end));
+            let is_news = heard >= word.counted + GRAIN;
+            word.heard = word.heard.max(heard);
+            if is_news && leads == (relation == Relation::Follows) {
+                word.counted = word.heard;
                 self.log.on_host_heard(peer, word.heard);
                 // The peer would have told of a change in these.
                 self.disks.on_host_heard(peer, word.heard);
@@ -207,6 +217,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 life: info.life,
                 arrived: now,
                 heard: now,
+                counted: vouched
+                    .peers
+                    .get(&from)
+                    .map_or(Instant::ZERO, |word| word.counted),
                 is_silent: false,
             };
             vouched.peers.insert(from, word);
@@ -286,7 +300,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         self.rest.vouched.owes_message |= has_changed;
         self.rest.vouched.ask_at = None;
-        let has_work = self.has_requests() || now < self.rest.vouched.awake_until;
+        let is_awake = now < self.rest.vouched.awake_until;
+        let has_work = self.has_requests() || is_awake;
         let need = match is_in_force {
             true if self.leads() => self.need_of_leader(now, has_work),
             true => self.need_of_follower(now, has_work, interval, out),
@@ -295,8 +310,17 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let has_rested = self.rest.vouched.until.take().is_some();
         match need {
             Need::Rest(until) if until > now => self.rest.vouched.until = Some(until),
-            Need::Work if has_rested => self.log.skip_heartbeat(now),
-            _ => {}
+            Need::Work if !is_awake => {
+                if has_rested {
+                    self.rest.vouched.is_put_off = true;
+                    self.log.set_next_heartbeat(now + interval * PATIENCE);
+                }
+            }
+            _ => {
+                if core::mem::take(&mut self.rest.vouched.is_put_off) {
+                    self.log.set_next_heartbeat(now);
+                }
+            }
         }
     }
 

@@ -232,10 +232,27 @@ impl World<'_> {
             }
             None => driver.local.catalog = None,
         }
-        let actions = driver.keeper.turn(one.clock.read(now), &driver.local);
-        let (pause, run) = (driver.keeper.pause(), one.run);
+        let clock = one.clock.read(now);
+        let short = self
+            .rng
+            .one_in(2)
+            .then(|| driver.keeper.short_turn(clock, &driver.local));
+        let (run, is_short) = (one.run, matches!(short, Some(Some(_))));
+        let (actions, pause) = match short.flatten() {
+            Some(actions) => {
+                self.trace.mark("a new log got a short turn");
+                (actions, Duration::from_millis(10))
+            }
+            None => (
+                driver.keeper.turn(clock, &driver.local),
+                driver.keeper.pause(),
+            ),
+        };
         self.wake_keeper(host, pause);
-        self.check_keeper(host)?;
+        // The other logs follow the catalog in the next full turn.
+        if !is_short {
+            self.check_keeper(host)?;
+        }
         for action in actions {
             if self.hosts[host].run == run && !self.hosts[host].disk.is_dead() {
                 self.act(host, action)?;
