@@ -134,3 +134,21 @@ impl View {
         self.readers.vfs.unless_damaged(output)
     }
 }
+
+#[cfg(test)]
+#[tokio::test(start_paused = true)]
+async fn connections_are_kept_while_they_are_used() -> Result<(), Box<dyn std::error::Error>> {
+    let folder = tempfile::tempdir()?;
+    let checksums = crate::checksums::DatabaseChecksums::new(4096);
+    let vfs = Vfs::new(folder.path().join("db"), checksums)?;
+    let _writer = crate::writer::Writer::open(&vfs, crate::state::State::default())?;
+    let readers = Readers::new(vfs);
+    for (pause, kept) in [(3, 1), (3, 1), (3, 1), (9, 0), (3, 1), (9, 0)] {
+        readers
+            .view()?
+            .answer(&Statement::new("SELECT 1", Vec::new()), 0)?;
+        tokio::time::sleep(Duration::from_secs(pause)).await;
+        assert_eq!(lock(&readers.idle).connections.len(), kept);
+    }
+    Ok(())
+}

@@ -214,10 +214,15 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         self.perform_and_flush(clock, driver);
         // Reads that have waited for this commit only go on with the next flush.
         let resumes = self.report_inline_durable(&mut clock, driver) && self.replica.open().2 > 0;
+        let applied = self.replica.applied();
         let more = self.apply(clock.now, driver.io());
         self.perform_and_flush(clock, driver);
         if let Some(halted) = self.replica.halted() {
             return Err(End::Halted(halted));
+        }
+        if self.replica.applied() != applied && self.replica.has_applied_lone_write() {
+            self.replica.flush(clock, &mut self.effects);
+            self.perform_and_flush(clock, driver);
         }
         let settled = self.report_inline_durable(&mut clock, driver);
         self.is_busy = more || resumes || settled || !self.effects.is_empty();

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use quorate_core::parts::MemberMap;
 use quorate_core::{Incarnation, Instant, Life, NodeId, StateMachine};
 use quorate_host::{
-    Admission, Credentials, Ending, FoundingError, HistoryStatus, OlderIntroduction, Outcome, View,
+    Admission, Credentials, Ending, FoundingError, HistoryStatus, OlderIntroduction, Outcome,
+    Standing, View,
 };
 use quorate_journal::{JournalError, PeerDiskCheck};
 use quorate_transport::{
@@ -223,7 +224,16 @@ impl Verifier {
             };
             let now = time::Instant::now();
             if !is_idle && next <= now {
-                next = connections.tick_at(now + TICK);
+                // With a history, it only waits for a time or a peer, and each tick needs a thread.
+                let is_member = {
+                    let status = self.status.borrow();
+                    status.id.is_some() && status.standing == Standing::Admitted
+                };
+                next = if is_member {
+                    now + 10 * TICK
+                } else {
+                    connections.tick_at(now + TICK)
+                };
             }
             tokio::select! {
                 _ = view.changed() => {}

@@ -80,6 +80,8 @@ const RARE: &[&str] = &[
     "a keeper switched the version of a log",
     "a log got other founders",
     "a log in memory was founded again",
+    "a log rested while hosts vouched",
+    "a new log got a short turn",
     "a log was moved",
     "a log was readmitted on a new directory",
     "a log was restored",

@@ -97,7 +97,7 @@ impl World<'_> {
                 .max(running.hung_at);
             let holds = self.now <= since.after(REST_MAX)
                 || self[at].copy.machine.hangs_for(self.now).is_some();
-            self.ensure(holds, at, "a rest ends by itself (M6)", || {
+            self.ensure(holds, at, "a rest ends by itself (M8)", || {
                 format!("it has not heard {leader} since {since:?}")
             })?;
         }

@@ -46,11 +46,11 @@ fn an_idle_log_costs_one_heartbeat_in_three_seconds() {
 }
 
 /// Each follower gets the entry, confirms it, and is told of the commit. One that forwards the write
-/// also hears of the leader's disk.
+/// hears of the leader's disk instead.
 #[test]
 fn a_write_to_a_quiet_log_starts_no_heartbeats() {
     for policy in ALL {
-        for (place, messages) in [(0, 6), (1, 8)] {
+        for (place, messages) in [(0, 6), (1, 7)] {
             let mut hosts = Hosts::idle(policy);
             // With pull, the followers meet each other at their first work.
             hosts.all[place].write();
@@ -58,7 +58,7 @@ fn a_write_to_a_quiet_log_starts_no_heartbeats() {
             for _ in 1..10 {
                 hosts.all[place].write();
                 let cost = hosts.pass(1000);
-                assert!(cost.messages <= messages && cost.timers <= 1, "{cost:?}");
+                assert!(cost.messages <= messages && cost.timers == 0, "{cost:?}");
             }
             assert!(
                 hosts

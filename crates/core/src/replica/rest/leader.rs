@@ -1,7 +1,8 @@
 //! Conditions under which a leader rests while hosts vouch for its followers.
 
 use super::vouched::{Need, PERIOD, VALID, Word};
-use crate::replica::{Replica, crowd};
+use crate::replica::event::{Effect, Effects};
+use crate::replica::{Replica, ReplicaMessage, crowd};
 use crate::{Instant, NodeId, Relation, ReplicatedLog, StateMachine};
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
@@ -29,6 +30,16 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             Need::Work
         } else {
             Need::Rest(words.fold(due, |first, word| first.min(word.arrived + VALID)))
+        }
+    }
+
+    /// Tells the followers of a commit without the usual delay, unless they have committed it early.
+    pub(super) fn send_notices(&mut self, out: &mut Effects<L, S>) {
+        for (to, message) in self.notices.take_all() {
+            if self.early_commits.told(to) < self.leading.status.committed {
+                let parcel = ReplicaMessage::Log(message);
+                out.push(Effect::Send { to, parcel });
+            }
         }
     }
 

@@ -36,7 +36,7 @@ const AWAKE: Duration = Duration::from_secs(2);
 /// So busy logs elect first, and a short stall starts no thousand elections.
 const GRACE: Duration = Duration::from_millis(500);
 const SPREAD_MILLIS: u64 = 1000;
-/// Time within which further signs of a host are not worth telling the log.
+/// Time below which neither a rest nor the gap between two signs of a host counts.
 const GRAIN: Duration = Duration::from_millis(5);
 
 /// Contact of this host with another one.
@@ -68,6 +68,10 @@ pub(super) struct Vouched {
     awake_until: Instant,
     /// `true` if the next heartbeat may be later than usual.
     is_put_off: bool,
+    /// Beginning of the last rest.
+    rested_at: Instant,
+    /// Last log index when work has last ended a rest, unless that was very short.
+    woken_by: Option<Position>,
     /// `true` if the followers withhold their votes for a lease.
     has_leases: bool,
     /// `true` until a leader has sent a heartbeat, or a follower has asked for one.
@@ -123,6 +127,23 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     #[doc(hidden)]
     pub const fn is_vouched_for(&self) -> bool {
         self.rest.vouched.is_in_force
+    }
+
+    /// Returns `true` if this leader has just applied a write that came alone. Another flush then
+    /// ends its work, for which it would otherwise need a timer.
+    #[doc(hidden)]
+    pub fn has_applied_lone_write(&self) -> bool {
+        self.rest.vouched.until.is_none() && self.expects_no_write() && self.is_settled()
+    }
+
+    /// Returns `true` if no further entry is likely to carry the commit index of this leader soon.
+    #[inline]
+    fn expects_no_write(&self) -> bool {
+        let status = &self.leading.status;
+        self.rest.vouched.woken_by == Some(status.last)
+            && self.is_vouched_for()
+            && self.leads()
+            && status.committed == status.last
     }
 
     /// Lets the log hear each peer whose word stands, as of the last `contact` with its host.
@@ -286,6 +307,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return;
         };
         self.follow_leadership(out);
+        if self.expects_no_write() {
+            self.send_notices(out);
+        }
         let given = self.is_fit().then_some(interval);
         let has_changed = core::mem::replace(&mut self.rest.vouched.interval, given) != given;
         let is_in_force = if self.leads() {
@@ -309,9 +333,16 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         };
         let has_rested = self.rest.vouched.until.take().is_some();
         match need {
-            Need::Rest(until) if until > now => self.rest.vouched.until = Some(until),
+            Need::Rest(until) if until > now => {
+                self.rest.vouched.until = Some(until);
+                if !has_rested {
+                    self.rest.vouched.rested_at = now;
+                }
+            }
             Need::Work if !is_awake => {
                 if has_rested {
+                    let is_lone = now.since(self.rest.vouched.rested_at) >= GRAIN;
+                    self.rest.vouched.woken_by = is_lone.then_some(self.leading.status.last);
                     self.rest.vouched.is_put_off = true;
                     self.log.set_next_heartbeat(now + interval * PATIENCE);
                 }

@@ -74,6 +74,12 @@ impl<M: Message> Notices<M> {
         self.waiting.drain(..until)
     }
 
+    /// Removes and returns all delayed messages.
+    pub(crate) fn take_all(&mut self) -> impl Iterator<Item = (NodeId, M)> {
+        self.due = None;
+        self.waiting.drain(..)
+    }
+
     pub(crate) const fn deadline(&self) -> Option<Instant> {
         self.due
     }

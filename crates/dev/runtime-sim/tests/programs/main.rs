@@ -13,6 +13,7 @@ mod hosts;
 mod jobs;
 mod links;
 mod managed;
+mod many_logs;
 mod members;
 mod process;
 #[path = "../../../../quorate/examples/jobs/queue.rs"]
