@@ -154,12 +154,18 @@ impl Service {
         let writes = logs * MEASURED.as_secs() as usize;
         let all = self.in_tasks(writes, move |this, write| async move {
             sleep_until((began + Duration::from_secs(write as u64) / logs as u32).into()).await;
-            this.write(write / logs, write % logs).await
+            // This load does not wait for answers, so it can exceed what the hosts take.
+            Ok(this.write(write / logs, write % logs).await.is_err())
         });
-        let share = self.share_during(async { all.await.map(drop) }).await?;
+        let mut failed = 0;
+        let count = async {
+            failed = all.await?.into_iter().map(usize::from).sum();
+            Ok(())
+        };
+        let share = self.share_during(count).await?;
         let bytes = (loopback_bytes()? - before) / writes as u64;
         println!(
-            "a write a second to each: {bytes} B for a write, {share:.0} % of a core on each host"
+            "a write a second to each: {bytes} B for a write, {share:.0} % of a core on each host, {failed} failed"
         );
         Ok(())
     }
@@ -204,6 +210,7 @@ async fn measure(logs: usize, has_sqlite: bool) -> Result {
         all / one
     );
     service.write_each_second(logs).await?;
+    service.hosts[0].until_settled().await?;
     service.restart_each_host(dir.path()).await?;
     println!(
         "random logs afterwards: {:.0} writes a second",

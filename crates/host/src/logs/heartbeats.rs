@@ -3,6 +3,10 @@
 //! A log that tells a peer to rely on this host lets it [vouch](HostHeartbeats::vouch). The host then
 //! sends heartbeats to the host of that peer, as often as the log would. Any other frame on the
 //! control lane is as good a sign of life, so a queue of them does not look like silence.
+//!
+//! A host whose own ticks come late also reads its sockets late. It takes that time off the silence
+//! of others, as in Lifeguard (Dadgar et al., 2018). Otherwise an overload would start thousands of
+//! elections, which would keep it up.
 
 use std::time::Duration;
 
@@ -17,6 +21,8 @@ const HEAD: [u8; 2] = [128, 126];
 const VOUCHING: Duration = Duration::from_secs(5);
 /// Interval until a log has asked for one.
 const FIRST_INTERVAL: Duration = Duration::from_millis(50);
+/// Largest lateness that counts.
+const LATENESS_MAX: Duration = Duration::from_secs(2);
 
 /// State of the exchange between one run of a host and the others. It does no I/O.
 ///
@@ -26,9 +32,10 @@ const FIRST_INTERVAL: Duration = Duration::from_millis(50);
 pub struct HostHeartbeats<C> {
     /// Shortest interval that a log has asked for.
     interval: Option<Duration>,
-    last_tick: Instant,
-    /// `true` if that tick came so late that it has judged nobody.
-    was_late: bool,
+    /// Time at which the next tick is due.
+    due: Option<Instant>,
+    /// Longest recent delay of a tick. It fades with each further one.
+    lateness: Duration,
     /// Hosts that get heartbeats, until when, and the connection that took the last one.
     receivers: MemberMap<(Instant, Option<C>)>,
     senders: MemberMap<Sender>,
@@ -56,8 +63,8 @@ pub struct HostTick {
 
 impl Sender {
     /// Allows for one lost heartbeat. An election timeout lasts at least three intervals.
-    fn is_silent(&self, now: Instant, interval: Duration) -> bool {
-        now.since(self.heard) > interval * 5 / 2
+    fn is_silent(&self, now: Instant, interval: Duration, lateness: Duration) -> bool {
+        now.since(self.heard + lateness) > interval * 5 / 2
     }
 }
 
@@ -104,22 +111,31 @@ impl<C: Copy + Default + PartialEq> HostHeartbeats<C> {
             *until = now + VOUCHING;
         }
         let sender = self.senders.get(&host)?;
+        let lateness = self.lateness(now);
+        // The elections that follow a silence must not make it look shorter.
+        let excused = sender.interval.map_or(Duration::ZERO, |_| lateness);
         Some(HostContact {
             since: sender.since,
-            heard: sender.heard,
-            is_silent: sender.is_silent(now, sender.interval.unwrap_or(self.interval())),
+            heard: now.min(sender.heard + excused),
+            is_silent: sender.is_silent(now, sender.interval.unwrap_or(self.interval()), excused),
+            lateness,
         })
+    }
+
+    fn lateness(&self, now: Instant) -> Duration {
+        let present = self.due.map_or(Duration::ZERO, |due| now.since(due));
+        present.clamp(self.lateness, LATENESS_MAX)
     }
 
     /// Handles the passing of time. `connection` returns the present control connection to a host.
     pub fn tick(&mut self, now: Instant, connection: impl Fn(NodeId) -> C) -> HostTick {
         let mut tick = HostTick::default();
-        // After a pause of this process, the frames of the others still wait in the sockets.
-        self.was_late = now.since(self.last_tick) > self.interval() * 2 && !self.was_late;
-        self.last_tick = now;
+        self.lateness = self.lateness * 15 / 16;
+        self.lateness = self.lateness(now);
+        self.due = Some(now + self.interval());
         self.senders.retain(|host, sender| {
-            let is_silent = |interval| sender.is_silent(now, interval);
-            if !self.was_late && sender.interval.is_some_and(is_silent) {
+            let is_silent = |interval| sender.is_silent(now, interval, self.lateness);
+            if sender.interval.is_some_and(is_silent) {
                 sender.interval = None;
                 sender.has_changed = true;
             }
@@ -187,10 +203,10 @@ mod tests {
     }
 
     #[test]
-    fn an_own_pause_puts_the_verdict_off_once() {
+    fn an_own_pause_is_no_silence_of_others() {
         let mut host = HostHeartbeats::default();
         host.on_frame(at(0), PEER, Life(1), HEARTBEAT);
-        assert_eq!(changes(&mut host, &[0, 400, 800]), [0, 800]);
+        assert_eq!(changes(&mut host, &[0, 400, 450, 500]), [0, 450]);
     }
 
     #[test]

@@ -12,8 +12,8 @@ use crate::Moment;
 use crate::checker::Verdict;
 
 /// Longest rest of a follower without a message from its leader. That one's word stands for 4 s,
-/// and for one more after a pause.
-const REST_MAX: Duration = Duration::from_secs(6);
+/// and for up to three more after a pause.
+const REST_MAX: Duration = Duration::from_secs(8);
 
 /// Heartbeat of a host on its way.
 pub(super) struct HostHeartbeat {

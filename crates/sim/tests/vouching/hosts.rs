@@ -35,6 +35,10 @@ impl StateMachine for Counter {
         self.expiry = Some(at.time.plus_millis(1000 * command.len() as u64));
     }
 
+    fn adds_data(&self, _: &[u8]) -> bool {
+        true
+    }
+
     fn advance(&mut self, time: Timestamp) {
         self.expiry.take_if(|expiry| *expiry <= time);
     }
@@ -319,6 +323,11 @@ impl Hosts {
             self.step();
             assert!(holds(&self.all), "not after {passed} ms");
         }
+    }
+
+    /// Lets time pass in which no host gets to do anything.
+    pub(super) const fn stall(&mut self, millis: u64) {
+        self.millis += millis;
     }
 
     fn step(&mut self) {

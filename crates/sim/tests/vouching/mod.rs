@@ -165,9 +165,8 @@ fn a_lost_heartbeat_costs_no_leader() {
         hosts.cut = vec![(0, 1), (0, 2)];
         assert!(hosts.pass(49).messages > 0);
         hosts.cut.clear();
-        hosts.throughout(10_000, |hosts| {
-            all_follow_the_first(hosts) && hosts[1].replica().is_vouched_for()
-        });
+        assert!(hosts.pass(500).messages >= 5, "the followers ask for it");
+        hosts.throughout(10_000, all_follow_the_first);
     }
 }
 
@@ -275,5 +274,18 @@ fn a_leader_knows_the_disks_of_its_resting_followers() {
         hosts.within(10, |hosts| hosts[1].outside.answers == 1);
         // From now on, the members tell each other of their space more often.
         hosts.within(100, |hosts| !hosts[1].replica().is_vouched_for());
+    }
+}
+
+#[test]
+fn hosts_that_are_late_themselves_start_no_election() {
+    for policy in ELECTED {
+        let mut hosts = Hosts::idle(policy);
+        for _ in 0..10 {
+            hosts.all[1].write();
+            hosts.throughout(50, all_follow_the_first);
+            hosts.stall(900);
+        }
+        assert_eq!(hosts.all[1].outside.answers, 10);
     }
 }

@@ -299,7 +299,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         };
         if !is_awaited {
             self.comparison.again = None;
-            if self.is_unseen(clock.now) {
+            if self.is_unseen(clock.now) && !self.is_host_overloaded() {
                 self.propose_for_comparison(clock, out);
             }
             return;

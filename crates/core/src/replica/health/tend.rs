@@ -41,7 +41,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let writes = health.writes.0;
         writes >= MANY_WRITES
             || now < health.asked_until
-            || (writes == 1 && self.leads() && self.may_be_slow(now))
+            || (writes == 1 && self.leads() && !self.is_host_overloaded() && self.may_be_slow(now))
     }
 
     fn may_be_slow(&self, now: Instant) -> bool {

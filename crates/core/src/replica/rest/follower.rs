@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 
-use super::vouched::{Need, PATIENCE, PERIOD, VALID, Word, facts_for};
+use super::vouched::{Need, PERIOD, Word, facts_for};
 use crate::replica::Replica;
 use crate::replica::event::Effects;
 use crate::{Instant, NodeId, Relation, ReplicatedLog, StateMachine};
@@ -24,7 +24,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         &mut self,
         now: Instant,
         has_work: bool,
-        interval: Duration,
+        patience: Duration,
         out: &mut Effects<L, S>,
     ) -> Need {
         let Some((leader, word)) = self.word_of_leader() else {
@@ -33,8 +33,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let status = self.leading.status;
         let awaits_commit = status.committed < status.last;
         let has_work = has_work || awaits_commit || status.durable < status.last;
-        let patience = interval * PATIENCE;
-        let mut due = word.arrived + PERIOD + SLACK;
+        let mut due = word.arrived + PERIOD + SLACK + self.rest.vouched.lateness / 2;
         if awaits_commit {
             // A leader that still waits for a quorum sends a heartbeat before that.
             due = due.min(word.arrived.max(self.rest.active_at) + patience * 2);
@@ -52,7 +51,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if has_work {
             Need::Work
         } else {
-            Need::Rest(word.arrived + VALID)
+            Need::Rest(vouched.end_of(&word))
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Conditions under which a leader rests while hosts vouch for its followers.
 
-use super::vouched::{Need, PERIOD, VALID, Word};
+use super::vouched::{Need, PERIOD, Word};
 use crate::replica::event::{Effect, Effects};
 use crate::replica::{Replica, ReplicaMessage, crowd};
 use crate::{Instant, NodeId, Relation, ReplicatedLog, StateMachine};
@@ -29,7 +29,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         } else if has_work {
             Need::Work
         } else {
-            Need::Rest(words.fold(due, |first, word| first.min(word.arrived + VALID)))
+            Need::Rest(words.fold(due, |first, word| first.min(self.rest.vouched.end_of(word))))
         }
     }
 

@@ -26,10 +26,10 @@ use crate::{
 /// Time without messages after which a leader sends a heartbeat.
 pub(super) const PERIOD: Duration = Duration::from_secs(3);
 /// Time for which the word of a member stands.
-pub(super) const VALID: Duration = Duration::from_secs(4);
+const VALID: Duration = Duration::from_secs(4);
 /// Number of heartbeat intervals in which work usually ends, also on a busy host. Heartbeats only
 /// follow after that, to find out what was lost.
-pub(super) const PATIENCE: u32 = 5;
+const PATIENCE: u32 = 5;
 /// Time for which a log ticks after an order or a read from its lease.
 const AWAKE: Duration = Duration::from_secs(2);
 /// Silence of a host that an idle log sits out, and the span over which such logs wake after that.
@@ -48,6 +48,8 @@ pub struct HostContact {
     pub heard: Instant,
     /// `true` if it has missed several heartbeats.
     pub is_silent: bool,
+    /// Time by which this host has recently been late itself.
+    pub lateness: Duration,
 }
 
 /// Part of one member in such a rest.
@@ -68,6 +70,8 @@ pub(super) struct Vouched {
     awake_until: Instant,
     /// `true` if the next heartbeat may be later than usual.
     is_put_off: bool,
+    /// [`HostContact::lateness`] as of this turn.
+    pub(super) lateness: Duration,
     /// Beginning of the last rest.
     rested_at: Instant,
     /// Last log index when work has last ended a rest, unless that was very short.
@@ -80,6 +84,13 @@ pub(super) struct Vouched {
     pub(super) sent_at: Instant,
     /// Time at which a follower asks next.
     pub(super) ask_at: Option<Instant>,
+}
+
+impl Vouched {
+    /// Returns the time at which a word runs out.
+    pub(super) fn end_of(&self, word: &Word) -> Instant {
+        word.arrived + VALID + self.lateness
+    }
 }
 
 /// Last word of a peer.
@@ -97,6 +108,7 @@ pub(super) struct Word {
 }
 
 /// Need of a log for its ticks.
+#[derive(Clone, Copy)]
 pub(super) enum Need {
     /// It has none before this time.
     Rest(Instant),
@@ -129,11 +141,25 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.rest.vouched.is_in_force
     }
 
-    /// Returns `true` if this leader has just applied a write that came alone. Another flush then
+    /// Returns `true` while the host is so late that the log should leave out what can wait.
+    pub(crate) fn is_host_overloaded(&self) -> bool {
+        let vouched = &self.rest.vouched;
+        vouched.is_in_force
+            && vouched
+                .interval
+                .is_some_and(|interval| vouched.lateness > interval)
+    }
+
+    /// Returns `true` if this member has just applied a write that came alone. Another flush then
     /// ends its work, for which it would otherwise need a timer.
     #[doc(hidden)]
     pub fn has_applied_lone_write(&self) -> bool {
-        self.rest.vouched.until.is_none() && self.expects_no_write() && self.is_settled()
+        let vouched = &self.rest.vouched;
+        vouched.woken_by.is_some()
+            && vouched.is_in_force
+            && vouched.until.is_none()
+            && self.is_settled()
+            && !self.has_requests()
     }
 
     /// Returns `true` if no further entry is likely to carry the commit index of this leader soon.
@@ -161,12 +187,13 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             };
             let host = contact(peer).filter(|host| host.since <= word.arrived);
             word.is_silent = host.is_none_or(|host| host.is_silent);
+            vouched.lateness = host.map_or(vouched.lateness, |host| host.lateness);
             if word.arrived + VALID <= now && vouched.sent_at <= word.arrived && !word.is_silent {
                 // This member was too busy to ask for a new word, so the peer gets time to answer.
                 word.arrived = Instant::ZERO + now.since(Instant::ZERO + PERIOD);
                 vouched.owes_message = true;
             }
-            let end = word.arrived + VALID;
+            let end = word.arrived + VALID + vouched.lateness;
             let heard = host.map_or(word.heard, |host| host.heard.min(now).min(end));
             let is_news = heard >= word.counted + GRAIN;
             word.heard = word.heard.max(heard);
@@ -324,27 +351,36 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         self.rest.vouched.owes_message |= has_changed;
         self.rest.vouched.ask_at = None;
+        // Work takes several turns, one after the other.
+        let patience = (interval + self.rest.vouched.lateness * 2) * PATIENCE;
         let is_awake = now < self.rest.vouched.awake_until;
         let has_work = self.has_requests() || is_awake;
         let need = match is_in_force {
             true if self.leads() => self.need_of_leader(now, has_work),
-            true => self.need_of_follower(now, has_work, interval, out),
+            true => self.need_of_follower(now, has_work, patience, out),
             false => Need::Tick,
         };
+        self.follow_need(now, need, (!is_awake).then_some(patience));
+    }
+
+    /// Begins or ends the rest. With `patience`, the heartbeats wait that long for the end of work.
+    fn follow_need(&mut self, now: Instant, need: Need, patience: Option<Duration>) {
         let has_rested = self.rest.vouched.until.take().is_some();
-        match need {
-            Need::Rest(until) if until > now => {
+        match (need, patience) {
+            (Need::Rest(until), _) if until > now => {
                 self.rest.vouched.until = Some(until);
                 if !has_rested {
                     self.rest.vouched.rested_at = now;
                 }
             }
-            Need::Work if !is_awake => {
+            (Need::Work, Some(patience)) => {
                 if has_rested {
                     let is_lone = now.since(self.rest.vouched.rested_at) >= GRAIN;
                     self.rest.vouched.woken_by = is_lone.then_some(self.leading.status.last);
+                }
+                if has_rested || (self.rest.vouched.sent_at == now && self.is_host_overloaded()) {
                     self.rest.vouched.is_put_off = true;
-                    self.log.set_next_heartbeat(now + interval * PATIENCE);
+                    self.log.set_next_heartbeat(now + patience.min(PERIOD));
                 }
             }
             _ => {
