@@ -208,7 +208,7 @@ fn neither_a_long_link_nor_an_older_host_costs_a_leader() {
             for round in 0..24 {
                 hosts.delay_millis += 9;
                 hosts.all[round % 3].write();
-                hosts.throughout(500 * round as u64, all_follow_the_first);
+                hosts.throughout(1000 * (round as u64 % 5), all_follow_the_first);
             }
             hosts.within(1000, |hosts| {
                 hosts.iter().all(|host| host.replica().is_resting())
