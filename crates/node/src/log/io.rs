@@ -147,10 +147,8 @@ impl Io for LogIo {
             encoded.head = header.wrap(name, &encoded.head);
         }
         let frame = Frame::of(lane, encoded);
-        if let Some(kind) = message
-            .heartbeat_kind
-            .or(message.info.relation.map(|_| WORD))
-        {
+        let is_word = !message.is_bulk && self.connections.host().is_some();
+        if let Some(kind) = message.heartbeat_kind.or(is_word.then_some(WORD)) {
             let sent = (connection, &frame);
             self.heartbeats.on_sent((to, kind), message.now, sent);
         }

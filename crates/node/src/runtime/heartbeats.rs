@@ -25,7 +25,8 @@ const EVERY: Duration = Duration::from_millis(50);
 /// Age from which on a heartbeat is not repeated, because the member has a new role since. A log that rests sends a
 /// message every 3 s.
 const OLD: Duration = Duration::from_secs(4);
-/// Kind of any other message that tells the relation to its receiver. It may have stood for all recent heartbeats.
+/// Kind of any other control message of a log for which its host vouches. The last one may have
+/// stood for all recent heartbeats.
 pub(crate) const WORD: u8 = u8::MAX;
 /// Time after which a command counts as stuck. Heartbeats then end, and another member can lead.
 const LONGEST: Duration = Duration::from_secs(60);
@@ -116,6 +117,18 @@ struct Heartbeat {
     frame: Frame,
 }
 
+impl Heartbeat {
+    fn stands_at(&self, now: Instant) -> bool {
+        // A follower sends nothing while its leader applies a slow command, and then applies it, too.
+        let age_max = if self.kind == WORD {
+            LONGEST + OLD
+        } else {
+            OLD
+        };
+        now.since(self.at) < age_max
+    }
+}
+
 /// Returns `true` if tokio can run tasks on another thread while this one is busy.
 pub(crate) fn has_other_threads() -> bool {
     Handle::try_current()
@@ -177,7 +190,7 @@ impl Heartbeats {
             *last = heartbeat;
         } else {
             // Others may have been to members that were removed since.
-            sent.retain(|one| at.since(one.at) < OLD);
+            sent.retain(|one| one.stands_at(at));
             sent.push(heartbeat);
         }
     }
@@ -231,7 +244,7 @@ impl Shared {
         }
         lock(&self.slow).on_repeat(since, now);
         let mut sent = self.sent();
-        sent.retain(|heartbeat| since.since(heartbeat.at) < OLD);
+        sent.retain(|heartbeat| heartbeat.stands_at(since));
         // The last one has the present relation.
         sent.sort_by_key(|heartbeat| heartbeat.at);
         let frame = |one: &Heartbeat| (one.to, one.connection, one.frame.clone());
@@ -272,4 +285,21 @@ fn repeat(
         }
         thread::park_timeout(EVERY);
     }
+}
+
+#[test]
+fn the_last_word_is_repeated_after_the_slow_command_of_a_leader() {
+    let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
+    let log = Shared::default();
+    log.sent()
+        .extend([(1, WORD), (2, 0)].map(|(to, kind)| Heartbeat {
+            to: NodeId(to),
+            kind,
+            at: at(1),
+            connection: ConnectionId::default(),
+            frame: Frame::new(quorate_transport::Lane::Control, bytes::Bytes::new()),
+        }));
+    log.applying.store(at(9).as_nanos(), Ordering::Relaxed);
+    let due = log.due(at(10)).expect("the command is slow");
+    assert!(due.iter().map(|(to, ..)| *to).eq([NodeId(1)]));
 }
