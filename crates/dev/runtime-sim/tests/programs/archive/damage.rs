@@ -33,6 +33,8 @@ fn no_missing_or_damaged_object_of_an_archive_gives_an_earlier_state() {
                 write(&cluster, "a", [id]).await?;
                 sleep(3 * SECOND).await;
             }
+            // An entry for the last digest follows, and a list of the logs has to name its piece.
+            sleep(3 * SECOND).await;
             let whole = archive_in(&store);
             whole.verify(&offline()).await?;
             let mut wanted = vec![(Moment::Latest, 4)];
