@@ -13,7 +13,6 @@ mod hosts;
 mod jobs;
 mod links;
 mod managed;
-mod many_logs;
 mod members;
 mod process;
 #[path = "../../../../quorate/examples/jobs/queue.rs"]
