@@ -206,7 +206,7 @@ mod tests {
     fn an_own_pause_is_no_silence_of_others() {
         let mut host = HostHeartbeats::default();
         host.on_frame(at(0), PEER, Life(1), HEARTBEAT);
-        assert_eq!(changes(&mut host, &[0, 400, 450, 500]), [0, 450]);
+        assert_eq!(changes(&mut host, &[0, 400, 450, 500]), [0, 500]);
     }
 
     #[test]

@@ -79,8 +79,8 @@ impl SharedParts {
             Ok::<_, JournalError>((SharedWriter::start(opened, failure)?, identity, cluster))
         });
         let (journal, identity, cluster) = opening.await?;
-        let clocks = Clocks::new();
-        let (journal, router) = (Arc::new(journal), Router::new(clocks));
+        let (journal, clocks) = (Arc::new(journal), Clocks::new());
+        let router = Router::new(clocks);
         let checker = FileChecker::start().map_err(StartError::Thread)?;
         let mut bound = transport_config(config);
         (bound.incarnation, bound.life) = identity;
@@ -97,12 +97,8 @@ impl SharedParts {
         let flush = Box::new(weakly(&journal, SharedWriter::flush_now));
         let repeater =
             Repeater::start(transport.clone(), clocks, flush).map_err(StartError::Thread)?;
-        let links = Arc::new(Links::new(
-            transport.clone(),
-            config.id,
-            config.peers.clone(),
-            true,
-        ));
+        let peers = config.peers.clone();
+        let links = Arc::new(Links::new(transport.clone(), config.id, peers, true));
         let disk = journal.directory.journal_disk();
         let on_damage = weakly(&journal, |journal| journal.directory.journal().on_damage());
         let (stop, stopped) = oneshot::channel();

@@ -210,6 +210,8 @@ fn neither_a_long_link_nor_an_older_host_costs_a_leader() {
                 hosts.all[round % 3].write();
                 hosts.throughout(1000 * (round as u64 % 5), all_follow_the_first);
             }
+            // The empty entry behind the last write starts the quiet time again.
+            hosts.throughout(2000, all_follow_the_first);
             hosts.within(1000, |hosts| {
                 hosts.iter().all(|host| host.replica().is_resting())
             });
