@@ -40,7 +40,12 @@ impl Hosts {
         let host = format!("{version} {id} {} {}", self.port, dir.display());
         let mut program = process::Command::new(std::env::current_exe()?);
         if cfg!(test) {
-            program.args(["--nocapture", "--quiet", "a_job_queue_survives"]);
+            program.args([
+                "--nocapture",
+                "--quiet",
+                "--ignored",
+                "a_job_queue_survives",
+            ]);
         }
         program.env("JOBS_HOST", host).stdin(Stdio::piped());
         self.running[id - 1] = Some(program.stdout(Stdio::piped()).spawn()?);
