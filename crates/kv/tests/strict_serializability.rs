@@ -314,6 +314,15 @@ fn run(seed: u64, workload: &Transactions) -> Report {
 }
 
 #[test]
+fn transactions_are_strictly_serializable_in_one_run() {
+    let workload = Transactions::default();
+    assert_eq!(run(0, &workload).violation, None);
+    let (applied, _) = workload.outcomes.get();
+    assert!(applied > 0);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn transactions_are_strictly_serializable_under_all_faults() {
     let workload = Transactions::default();
     for seed in 0..4 {

@@ -138,11 +138,13 @@ macro_rules! replay {
             use super::*;
 
             #[test]
+            #[ignore = "long: `cargo xtask ci` runs it optimised"]
             fn a_build_with_equal_results_serves_again() {
                 update_each_number(&$protocol, false);
             }
 
             #[test]
+            #[ignore = "long: `cargo xtask ci` runs it optimised"]
             fn a_build_with_other_results_reaches_no_client_and_no_copy() {
                 update_each_number(&$protocol, true);
             }
@@ -153,6 +155,7 @@ macro_rules! replay {
             }
 
             #[test]
+            #[ignore = "long: `cargo xtask ci` runs it optimised"]
             fn slow_commands_leave_a_short_replay() {
                 run_slow_commands(&$protocol);
             }

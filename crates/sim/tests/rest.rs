@@ -22,6 +22,7 @@ fn plan() -> Plan {
 
 /// The gap in the answers of a follower reaches the leader when its own rest is over.
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_rest_costs_no_leader_although_round_trips_exceed_the_election_timeout() {
     let mut plan = plan();
     plan.network.delay = (ms(200), ms(220));

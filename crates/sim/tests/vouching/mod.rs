@@ -194,6 +194,7 @@ fn copies_that_were_all_busy_with_a_slow_command_keep_their_leader() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn neither_a_long_link_nor_an_older_host_costs_a_leader() {
     for policy in ALL {
         for older in [None, Some(0), Some(2)] {
