@@ -116,6 +116,7 @@ impl<C: Copy + Default + PartialEq> HostHeartbeats<C> {
         let excused = sender.interval.map_or(Duration::ZERO, |_| lateness);
         Some(HostContact {
             since: sender.since,
+            arrived: sender.heard,
             heard: now.min(sender.heard + excused),
             is_silent: sender.is_silent(now, sender.interval.unwrap_or(self.interval()), excused),
             lateness,

@@ -3,7 +3,7 @@
 
 mod hosts;
 
-use quorate_core::{Life, Position, ReadLevel, Ticket};
+use quorate_core::{Change, Life, Position, ReadLevel, Ticket};
 use quorate_host::engine::Request;
 
 use self::hosts::{Host, Hosts, IDS, Setup};
@@ -290,5 +290,24 @@ fn hosts_that_are_late_themselves_start_no_election() {
             hosts.stall(900);
         }
         assert_eq!(hosts.all[1].outside.answers, 10);
+    }
+}
+
+#[test]
+fn a_late_host_begins_no_change_that_needs_a_silent_voter() {
+    for policy in ALL {
+        let mut hosts = Hosts::idle(policy);
+        hosts.stall(2000);
+        hosts.pass(100);
+        hosts.isolate(2);
+        hosts.pass(1100);
+        for (removed, may_begin) in [(IDS[1], false), (IDS[2], true)] {
+            let last = hosts.all[0].replica().status().last;
+            let change = Change::Remove(removed);
+            hosts.all[0].ask(Request::Reconfigure(Ticket(1), change));
+            hosts.pass(20);
+            let has_begun = hosts.all[0].replica().status().last > last;
+            assert_eq!(has_begun, may_begin, "{policy}");
+        }
     }
 }

@@ -14,6 +14,7 @@ mod leader;
 mod timed;
 mod vouched;
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use self::timed::Timed;
@@ -21,7 +22,8 @@ pub use self::vouched::HostContact;
 use self::vouched::Vouched;
 use super::Replica;
 use super::event::Effects;
-use crate::{Epoch, Instant, NodeId, Position, ReplicatedLog, StateMachine};
+use crate::parts::MemberMap;
+use crate::{Epoch, Instant, NodeId, PeerStatus, Position, ReplicatedLog, StateMachine};
 
 /// Time after which a leader no longer waits for a silent peer to confirm a timed rest.
 const SILENCE: Duration = Duration::from_secs(2);
@@ -35,6 +37,8 @@ pub(crate) struct Rest<M> {
     progress: (Epoch, Option<NodeId>, Position, Position),
     /// Time of the last request or progress.
     active_at: Instant,
+    /// Time of the last sign of each member that was only assumed, and that of its last real one.
+    assumed: MemberMap<(Instant, Instant)>,
     timed: Timed<M>,
     vouched: Vouched,
 }
@@ -45,6 +49,7 @@ impl<M> Default for Rest<M> {
             after: None,
             progress: Default::default(),
             active_at: Instant::ZERO,
+            assumed: MemberMap::new(),
             timed: Timed::default(),
             vouched: Vouched::default(),
         }
@@ -75,6 +80,19 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Returns `true` while this member leaves out ticks, because the log is quiet.
     pub const fn is_resting(&self) -> bool {
         self.rest.vouched.until.is_some() || self.rest.timed.until.is_some()
+    }
+
+    /// Returns the peers of the log, without the signs of life that a rest has only assumed.
+    pub(crate) fn peers_as_heard(&self) -> Vec<PeerStatus> {
+        let mut peers = self.log.peers();
+        for peer in &mut peers {
+            if let Some((assumed, arrived)) = self.rest.assumed.get(&peer.id)
+                && peer.heard <= *assumed
+            {
+                peer.heard = peer.heard.min(*arrived);
+            }
+        }
+        peers
     }
 
     /// Returns the time of the next tick of the log.

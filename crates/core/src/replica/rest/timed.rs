@@ -12,10 +12,9 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::SILENCE;
-use crate::parts::MemberMap;
 use crate::replica::event::Effects;
 use crate::replica::{Replica, ReplicaMessage};
-use crate::{Input, Instant, Message, NodeId, PeerStatus, ReplicatedLog, SenderInfo, StateMachine};
+use crate::{Input, Instant, Message, NodeId, ReplicatedLog, SenderInfo, StateMachine};
 
 /// Time between the heartbeats of a leader that rests. With [`SLACK`], it stays below the second after which a change of
 /// members takes a peer for silent.
@@ -32,8 +31,6 @@ pub(super) struct Timed<M> {
     pub(super) until: Option<Instant>,
     /// Last heartbeat of each kind from each member that rests, too.
     heard: Vec<Heard<M>>,
-    /// Time at which a heartbeat of each member was repeated last, and that of its arrival.
-    repeated: MemberMap<(Instant, Instant)>,
 }
 
 #[derive(Debug)]
@@ -53,7 +50,6 @@ impl<M> Default for Timed<M> {
         Self {
             until: None,
             heard: Vec::new(),
-            repeated: MemberMap::new(),
         }
     }
 }
@@ -67,19 +63,6 @@ impl<M> Timed<M> {
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
-    /// Returns the peers of the log. A repeated heartbeat does not count as a sign of life.
-    pub(crate) fn peers_as_heard(&self) -> Vec<PeerStatus> {
-        let mut peers = self.log.peers();
-        for peer in &mut peers {
-            if let Some((repeated, arrived)) = self.rest.timed.repeated.get(&peer.id)
-                && peer.heard <= *repeated
-            {
-                peer.heard = peer.heard.min(*arrived);
-            }
-        }
-        peers
-    }
-
     /// Returns the fact for a message to another member.
     pub(crate) fn rests(&self, now: Instant, parcel: &ReplicaMessage<L::Message>) -> bool {
         (self.offers_rest(now) || self.rest.timed.until.is_some())
@@ -193,10 +176,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             .filter(|one| now.since(one.delivered) >= FRESH)
         {
             one.delivered = now;
-            self.rest
-                .timed
-                .repeated
-                .insert(one.from, (now, one.arrived));
+            self.rest.assumed.insert(one.from, (now, one.arrived));
             if self.on_sender(now, one.from, &one.info, out) {
                 let (from, message) = (one.from, one.message.clone());
                 self.step_log(now, Input::Receive { from, message }, out);
@@ -204,8 +184,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         heard.retain(|one| now.since(one.arrived) < PERIOD + SLACK);
         (self.rest.timed.until, self.rest.timed.heard) = (until, heard);
-        let repeated = &mut self.rest.timed.repeated;
-        repeated.retain(|_, (at, _)| now.since(*at) <= SILENCE);
+        let assumed = &mut self.rest.assumed;
+        assumed.retain(|_, (at, _)| now.since(*at) <= SILENCE);
     }
 
     /// Returns `true` if each peer that answers has all entries, and has confirmed the rest since the last one.

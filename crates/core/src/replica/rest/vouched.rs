@@ -45,6 +45,8 @@ pub struct HostContact {
     /// Arrival of the first message from the present run of that host.
     pub since: Instant,
     /// Arrival of its last message.
+    pub arrived: Instant,
+    /// Beginning of its silence, which is later if this host was late itself.
     pub heard: Instant,
     /// `true` if it has missed several heartbeats.
     pub is_silent: bool,
@@ -206,6 +208,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             }
             // Perhaps only its last answer got lost.
             vouched.owes_message |= leads && end <= now && !word.is_silent;
+            if let Some(host) = host.filter(|host| leads && host.arrived < word.counted) {
+                // Lateness puts off an election, but a change of members needs a real sign.
+                self.rest.assumed.insert(peer, (word.counted, host.arrived));
+            }
             now < end
         });
     }
