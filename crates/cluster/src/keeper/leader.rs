@@ -101,7 +101,7 @@ impl Keeper {
         let version = self.catalog.version_of(&log.kind);
         // To an older program, or during a replay, a state may only seem to need the switch.
         let can_tell = self.settings.versions.get(&log.kind) >= Some(&version)
-            && self.copies[&id].progress.applies;
+            && (self.copies[&id].progress.applies || self.new_logs.contains(&id.log));
         if state.version < version && can_tell && !self.catalog.is_sealing(log) {
             self.give(id, Task::Switch(version));
         }

@@ -46,10 +46,11 @@ impl Keeper {
         self.new_logs
             .extend(catalog.logs.range(unseen).map(|(id, _)| *id));
         self.last_seen = catalog.last_log;
-        let logs = std::mem::take(&mut self.new_logs).into_iter();
-        let logs: Vec<_> = logs
-            .filter_map(|id| Some((id, &**catalog.logs.get(&id)?)))
-            .filter(|(_, log)| begins_empty(log))
+        self.new_logs
+            .retain(|id| catalog.logs.get(id).is_some_and(|log| begins_empty(log)));
+        let logs: Vec<_> = self
+            .new_logs()
+            .map(|id| (id, &*catalog.logs[&id]))
             .collect();
         let copies = logs.iter().map(|(id, log)| CopyId::new(*id, log.birth));
         self.foundings = self.count_foundings(copies, local);
@@ -59,8 +60,8 @@ impl Keeper {
             if is_here {
                 self.keep(copy, log, local);
             }
-            if log.history.is_none() || (is_here && !self.serves(copy)) {
-                self.new_logs.insert(id);
+            if log.history.is_some() && (!is_here || self.serves(copy)) {
+                self.new_logs.remove(&id);
             }
         }
         self.hold_replaced_logs();
