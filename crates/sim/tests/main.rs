@@ -17,6 +17,7 @@ mod differential;
 mod directories;
 mod explore;
 mod health;
+mod hosts;
 mod own_machine;
 mod replay;
 mod rest;

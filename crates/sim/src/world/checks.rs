@@ -255,7 +255,8 @@ impl World<'_> {
             self.trace.mark(rest);
             rested_in.get_or_insert(status.epoch);
         }
-        let is_deposed = rested_in.is_some_and(|epoch| status.epoch > epoch);
+        // A higher ballot of the same round belongs to the same election, which began before the rest.
+        let is_deposed = rested_in.is_some_and(|epoch| status.epoch.round > epoch.round);
         if is_deposed && std::mem::take(&mut history.leader_gives_way) {
             // A flood of another log can slow a leader's disk even without a fault.
             *rested_in = Some(status.epoch);

@@ -1,0 +1,23 @@
+//! Runs of hosts with several logs that the fixed seeds do not reach.
+
+use quorate_sim::Options;
+use quorate_sim::protocols::{AnyProtocol, HOSTS};
+
+#[track_caller]
+fn assert_passes(seed: u64) {
+    let plan = HOSTS.draw(seed, &Options::default());
+    assert_eq!(HOSTS.run(&plan, false).violation, None);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
+fn a_new_directory_may_hear_an_older_copy_of_its_peer() {
+    assert_passes(77_002_095);
+    assert_passes(77_002_948);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
+fn a_follower_may_rest_between_two_ballots_of_one_election() {
+    assert_passes(77_005_451);
+}
