@@ -24,7 +24,11 @@ pub(crate) fn run(filter: &str) -> Result<bool> {
         "no long test has '{filter}' in its name or in the path of its file"
     );
     let names = names.join(" ");
-    run::run(&format!("test --tests --no-fail-fast -- --ignored {names}"))
+    // Unlike the quick tests, each of these can keep a core busy.
+    let cores = std::thread::available_parallelism()?;
+    run::run(&format!(
+        "test --tests --no-fail-fast -- --ignored --test-threads {cores} {names}"
+    ))
 }
 
 /// Returns the names of the matching long tests below a folder of the workspace.

@@ -471,6 +471,7 @@ fn all_that_was_received_but_the_end_is_taken_up_and_another_snapshot_clears_it_
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_large_snapshot_is_synced_every_16_mib_while_it_is_received() {
     let whole = stream(1, 20 << 20);
     let meta = SnapshotMeta {

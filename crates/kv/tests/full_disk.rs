@@ -97,6 +97,7 @@ async fn full_disks_take_deletes_through_every_member_and_then_writes() {
 }
 
 #[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn more_writes_under_way_than_the_disks_hold_leave_room_for_deletes() {
     for size in [1, 3] {
         let disks: Vec<_> = (0..size).map(|_| disk(2_400_000)).collect();
@@ -122,6 +123,7 @@ async fn more_writes_under_way_than_the_disks_hold_leave_room_for_deletes() {
 }
 
 #[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_member_that_takes_no_entries_asks_for_space_and_names_its_disk() {
     let disks = [MemDisk::new(), MemDisk::new(), disk(2_400_000)];
     let members = cluster(&disks, |config| {

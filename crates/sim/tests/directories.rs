@@ -34,6 +34,7 @@ fn a_founding_waits_for_the_largest_quorum() {
 
 /// An empty backup fetches two snapshots with the same end, and each outlasts its primary.
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_backup_installs_the_later_of_two_spare_snapshots() {
     let plan = PRIMARY_BACKUP.draw(9_400_350, &Options::default());
     assert_eq!(PRIMARY_BACKUP.run(&plan, false).violation, None);

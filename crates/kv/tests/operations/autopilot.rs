@@ -216,6 +216,7 @@ fn all_hosts_serve_plain_clients_after_one_is_drained() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_host_with_shards_is_not_removed_right_after_a_restart() {
     let mut hosts = Cluster::with_data_set("raft");
     for _ in 0..3 {

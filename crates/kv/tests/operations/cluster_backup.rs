@@ -123,6 +123,7 @@ fn a_damaged_backup_or_a_cluster_with_keys_is_refused_before_anything_changes() 
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn shards_may_change_during_both_commands_and_each_can_be_cut_off() {
     let dir = tempfile::tempdir().unwrap();
     let port = |address: &str| address.rsplit_once(':').unwrap().1.parse::<u16>().unwrap();

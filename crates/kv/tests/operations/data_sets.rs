@@ -118,6 +118,7 @@ fn a_backup_has_each_slot_once_although_its_shard_is_split_meanwhile() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn each_data_set_is_saved_loaded_measured_and_recovered_by_itself() {
     let (dir, metrics) = (tempfile::tempdir().unwrap(), peers().1.remove(0));
     let [old, zero, one, saved, new] =

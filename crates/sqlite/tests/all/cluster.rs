@@ -248,6 +248,7 @@ async fn short_but_slow_commands_lead_to_a_complete_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn the_planner_knows_the_size_of_a_database_that_a_short_command_has_filled() {
     let (cluster, database) = start(1).await;
     database

@@ -44,6 +44,7 @@ async fn a_damaged_journal_stops_a_host_unless_it_repairs_each_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_founder_that_joins_with_damaged_founders_is_a_voter_again() {
     let mut hosts = Hosts::start(|_| {}, &["a"]).await;
     let written = hosts.increment("a", "x").await;
