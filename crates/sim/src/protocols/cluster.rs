@@ -61,6 +61,7 @@ const RARE_IN_SWITCHES: &[&str] = &[
     "a log went from primary-backup to Multi-Paxos",
     "a log went from primary-backup to Raft",
     "entries were committed behind a seal",
+    "race: a drop met a change of the policy",
 ];
 
 /// Rare states that a campaign of [`CLUSTER`] has to reach.
@@ -107,7 +108,6 @@ const RARE: &[&str] = &[
     "race: a drain ended a move",
     "race: a drain met a change of the policy",
     "race: a drain met a restore",
-    "race: a drop met a change of the policy",
     "race: a drop met a move",
     "race: a drop met a restore",
     "race: a log was dropped with its replacement",
