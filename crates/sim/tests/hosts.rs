@@ -11,7 +11,7 @@ fn assert_passes(seed: u64) {
 
 #[test]
 #[ignore = "long: `cargo xtask ci` runs it optimised"]
-fn a_new_directory_may_hear_an_older_copy_of_its_peer() {
+fn a_new_directory_does_not_rely_on_an_older_copy_of_its_peer() {
     assert_passes(77_002_095);
     assert_passes(77_002_948);
 }

@@ -26,6 +26,17 @@ pub(super) fn first_list(founders: &Founders, id: NodeId) -> Founders {
     }
 }
 
+/// Leaves out the members that another of them knows to be outdated. An empty directory would take
+/// the start of such an older copy for the latest one, and teach it to those who know better.
+fn without_outdated<'a>(members: &[&'a Credentials]) -> Vec<&'a Credentials> {
+    let is_outdated = |one: &Credentials| {
+        let mut peers = members.iter().filter(|other| one.shares_history(other));
+        peers.any(|other| one.record.is_accused_by(&other.record))
+    };
+    let all = members.iter().copied();
+    all.filter(|one| !is_outdated(one)).collect()
+}
+
 impl<D: Disk> Admission<D> {
     /// Joins or founds a history. Returns what the member waits for, if it does.
     pub(super) fn seek_admission(&mut self, now: Instant) -> Result<Option<String>, JournalError> {
@@ -40,6 +51,7 @@ impl<D: Disk> Admission<D> {
                 }
             }
         }
+        let members = without_outdated(&members);
         for theirs in &members {
             if self.ending.is_none() && self.own.record.is_blank() {
                 self.join(theirs)?;

@@ -7,7 +7,7 @@ use quorate_host::{Ending, Standing, StoredHistory, repair};
 use quorate_journal::{DiskFault, Keep, SnapshotStore};
 use quorate_raft::{Point, Record, Run, Term};
 
-use crate::{Member, THREE, founded, ids, vote};
+use crate::{Member, THREE, connect, founded, ids, vote};
 
 #[test]
 fn an_empty_member_with_a_wrong_list_or_backup_ends_once_the_cluster_has_a_leader() {
@@ -157,4 +157,22 @@ fn an_empty_member_that_has_written_on_its_own_is_retired_and_keeps_nothing() {
         let (left, _) = SnapshotStore::read_only(new.disk, ClusterId(1)).unwrap();
         assert_eq!(left.newest(), None);
     }
+}
+
+#[test]
+fn an_empty_member_does_not_vouch_for_an_older_copy() {
+    let mut members = founded();
+    let copy = members[0].disk.fork();
+    members[0].start().unwrap();
+    connect(&mut members);
+    let [mut older, mut witness] = members;
+    older.disk = copy;
+    older.start().unwrap();
+
+    let mut new = Member::with(3, THREE, |it| it.repairs = true);
+    new.meet(&mut older);
+    new.meet(&mut witness);
+    witness.meet(&mut new);
+    assert!(!witness.meet(&mut older).accepted);
+    assert_eq!(new.standing(), Standing::Empty);
 }

@@ -241,14 +241,11 @@ impl World<'_> {
         } else {
             log.rules.electing - 1
         };
-        // A new directory cannot know whom its member has met before, and is part of no quorum yet.
-        let is_new =
-            running.state.participation == Participation::Excluded && !self[at].facts.has_voted;
         let facts = &mut self[from].facts;
         let Some(takers) = facts.retired.as_mut().filter(|_| message.is_retired) else {
             return Ok(());
         };
-        if !is_new && !takers.contains(&id) {
+        if !takers.contains(&id) {
             takers.push(id);
         }
         // A member with the no-op of the readmission could lead, and count the retired disk.
