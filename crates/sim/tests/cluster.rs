@@ -78,6 +78,13 @@ fn a_plan_with_a_drop_and_a_seal_passes() {
     assert_eq!(report.violation, None);
 }
 
+#[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
+fn a_log_whose_only_host_dies_while_it_grows_ends_its_move() {
+    let plan = CLUSTER.draw(78_000_037, &quorate_sim::Options::default());
+    assert_eq!(CLUSTER.run(&plan, false).violation, None);
+}
+
 #[track_caller]
 fn assert_switches_pass(seed: u64) {
     let plan = SWITCHES.draw(seed, &quorate_sim::Options::default());

@@ -221,9 +221,26 @@ impl Case<'_> {
         if staying.count() >= self.log.copies.into() {
             Need::Nothing
         } else if hosts.len() == 1 {
-            self.grow().or(|| self.replace())
+            self.without_lost_host(self.grow()).or(|| self.replace())
         } else {
             self.replace().or(|| self.grow())
+        }
+    }
+
+    /// Takes the only host of a log out of a move, if it is gone. A move that was undone may have left
+    /// the log with other voters, and their leader would wait for that host.
+    fn without_lost_host(&self, need: Need) -> Need {
+        let only = self.log.hosts[0];
+        let is_lost = self.standing(only) == Standing::Silent && self.must_leave(only).is_some();
+        match need {
+            Need::Move { mut hosts, unmet } if is_lost => {
+                hosts.retain(|host| *host != only);
+                let candidates = self.view.candidates(self.log);
+                let others = candidates.filter(|host| !hosts.contains(host));
+                self.with_one_of(hosts.clone(), others, &unmet)
+                    .unwrap_or(Need::Move { hosts, unmet })
+            }
+            need => need,
         }
     }
 
