@@ -134,7 +134,12 @@ impl Case<'_> {
             return Need::Move { hosts, unmet };
         }
         late.map_or(Need::Nothing, |host| {
-            Need::Wait(Goal::ReadCopies.unmet(self.view.explain(*host, self.copy, self.log)))
+            let view = self.view;
+            let unmet = Goal::ReadCopies.unmet(view.explain(*host, self.copy, self.log));
+            let is_braked = view.catalog.is_managed
+                && view.is_braked()
+                && self.standing(*host) == Standing::Silent;
+            Need::Wait(unmet.with(is_braked.then_some(Remedy::Braked(*host))))
         })
     }
 }
