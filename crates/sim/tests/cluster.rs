@@ -78,11 +78,29 @@ fn a_plan_with_a_drop_and_a_seal_passes() {
     assert_eq!(report.violation, None);
 }
 
+#[track_caller]
+fn assert_cluster_passes(seed: u64) {
+    let plan = CLUSTER.draw(seed, &quorate_sim::Options::default());
+    assert_eq!(CLUSTER.run(&plan, false).violation, None);
+}
+
 #[test]
 #[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_log_whose_only_host_dies_while_it_grows_ends_its_move() {
-    let plan = CLUSTER.draw(78_000_037, &quorate_sim::Options::default());
-    assert_eq!(CLUSTER.run(&plan, false).violation, None);
+    assert_cluster_passes(78_000_037);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
+fn a_preferred_host_of_an_older_release_leads_again_after_a_cut() {
+    assert_cluster_passes(78_001_521);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
+fn the_health_says_why_a_silent_read_copy_is_not_replaced() {
+    assert_cluster_passes(78_001_499);
+    assert_cluster_passes(78_001_675);
 }
 
 #[track_caller]

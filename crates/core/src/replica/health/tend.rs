@@ -55,7 +55,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     pub(crate) fn tend_health(&mut self, now: Instant, out: &mut Effects<L, S>) {
         self.note_leadership(now);
         let every = self.health.config.every;
-        if self.is_vouched_for()
+        // The preferred member may return with a program for which no host vouches.
+        if self.relies_on_hosts()
             && self.health.next.is_none()
             && !every.is_zero()
             && self.may_prefer()

@@ -130,6 +130,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.rest.vouched.has_host = self.rest.after.is_some();
     }
 
+    pub(crate) const fn relies_on_hosts(&self) -> bool {
+        self.rest.vouched.has_host
+    }
+
     /// Returns the interval at which the receiver of these facts has to hear this host from now on.
     #[doc(hidden)]
     pub fn vouching_interval(&self, info: &SenderInfo) -> Option<Duration> {
