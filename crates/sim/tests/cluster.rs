@@ -94,6 +94,13 @@ fn a_log_whose_only_host_dies_while_it_grows_ends_its_move() {
 #[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_preferred_host_of_an_older_release_leads_again_after_a_cut() {
     assert_cluster_passes(78_001_521);
+    assert_cluster_passes(78_003_635);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
+fn a_restarted_follower_learns_the_commit_index_although_it_keeps_reading() {
+    assert_cluster_passes(78_003_026);
 }
 
 #[test]

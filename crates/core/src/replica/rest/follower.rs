@@ -36,7 +36,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let mut due = word.arrived + PERIOD + SLACK + self.rest.vouched.lateness / 2;
         if awaits_commit {
             // A leader that still waits for a quorum sends a heartbeat before that.
-            due = due.min(word.arrived.max(self.rest.active_at) + patience * 2);
+            due = due.min(self.rest.vouched.led_at.max(self.rest.active_at) + patience * 2);
         }
         let vouched = &mut self.rest.vouched;
         let is_due = due.max(vouched.sent_at + patience) <= now && !word.is_silent;

@@ -84,6 +84,8 @@ pub(super) struct Vouched {
     pub(super) owes_message: bool,
     /// Time at which it has last done so.
     pub(super) sent_at: Instant,
+    /// Arrival of the last message from the log of a leader. An answer to a read is none.
+    pub(super) led_at: Instant,
     /// Time at which a follower asks next.
     pub(super) ask_at: Option<Instant>,
 }
@@ -285,6 +287,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             vouched.has_leases |= info.vote_hold.is_some();
         }
         let is_of_log = matches!(parcel, ReplicaMessage::Log(_));
+        if is_of_log && info.relation == Some(Relation::Leads) {
+            vouched.led_at = now;
+        }
         if is_of_log && !self.leads() && self.leading.status.leader != Some(from) {
             // The sender may need this member for an election.
             self.rest.active_at = now;
