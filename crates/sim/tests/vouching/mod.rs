@@ -300,7 +300,10 @@ fn a_late_host_begins_no_change_that_needs_a_silent_voter() {
         hosts.stall(2000);
         hosts.pass(100);
         hosts.isolate(2);
-        hosts.pass(1100);
+        hosts.pass(400);
+        // The leader looks at its peers while their silence is still excused.
+        hosts.all[0].write();
+        hosts.pass(700);
         for (removed, may_begin) in [(IDS[1], false), (IDS[2], true)] {
             let last = hosts.all[0].replica().status().last;
             let change = Change::Remove(removed);
