@@ -1,6 +1,7 @@
 //! Child processes that cannot outlive this one.
 
 use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitStatus, exit};
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -18,7 +19,21 @@ static SIGNAL: AtomicI32 = AtomicI32::new(0);
 /// # Errors
 /// If the program cannot be started.
 pub(crate) fn run(command: Command) -> io::Result<ExitStatus> {
-    run_as(&GROUPS[0], command)
+    let status = run_as(&GROUPS[0], command);
+    // A child shares the flags of a pipe. If it leaves that non-blocking, a long output fails.
+    set_blocking(&io::stdout());
+    set_blocking(&io::stderr());
+    status
+}
+
+fn set_blocking(file: &impl AsRawFd) {
+    // SAFETY: these commands take a number and touch no memory.
+    unsafe {
+        let flags = libc::fcntl(file.as_raw_fd(), libc::F_GETFL);
+        if flags >= 0 {
+            libc::fcntl(file.as_raw_fd(), libc::F_SETFL, flags & !libc::O_NONBLOCK);
+        }
+    }
 }
 
 /// Runs `command` as [`run`] does, but at the lowest priority, and on another thread than that.
