@@ -21,6 +21,8 @@ use super::envelope::Envelope;
 #[derive(Debug)]
 pub struct SharedJournal {
     streams: BTreeMap<StreamId, Stream>,
+    /// The streams of each log that has any, so that opening a log does not look at all others.
+    streams_of: BTreeMap<LogName, Vec<StreamId>>,
     /// Place of the last record.
     last: Place,
     /// Records that are not durable yet, in order.
@@ -126,9 +128,14 @@ impl SharedJournal {
         last.mark = end;
         let streams = found.map(|(id, it)| (id, stream_of(it.name, it.records)));
         let streams: BTreeMap<_, _> = streams.collect();
+        let mut streams_of = BTreeMap::<_, Vec<_>>::new();
+        for (id, stream) in &streams {
+            streams_of.entry(stream.name.clone()).or_default().push(*id);
+        }
         Ok(Self {
             live_bytes: streams.values().map(Stream::bytes).sum(),
             streams,
+            streams_of,
             last,
             pending: VecDeque::new(),
             reclaimed: Mark::ZERO,
@@ -145,9 +152,12 @@ impl SharedJournal {
         mut record: JournalRecord,
     ) -> JournalRecord {
         let mark = record.mark;
-        let stream = self.streams.entry(id).or_insert_with(|| Stream {
-            first: mark,
-            ..stream_of(name, BTreeMap::new())
+        let stream = self.streams.entry(id).or_insert_with(|| {
+            self.streams_of.entry(name.clone()).or_default().push(id);
+            Stream {
+                first: mark,
+                ..stream_of(name, BTreeMap::new())
+            }
         });
         assert_eq!(
             mark,
@@ -230,12 +240,14 @@ impl SharedJournal {
     ///
     /// Call it when a log is open and [not repaired](crate::Admission::is_repaired).
     pub fn forget(&mut self, name: &LogName, except: Option<StreamId>) {
-        self.streams.retain(|id, stream| {
-            let stays = stream.name != *name || except == Some(*id);
-            self.live_bytes -= if stays { 0 } else { stream.bytes() };
-            self.has_moved |= !stays;
-            stays
-        });
+        for id in self.streams_of.remove(name).unwrap_or_default() {
+            if except == Some(id) {
+                self.streams_of.insert(name.clone(), vec![id]);
+            } else if let Some(stream) = self.streams.remove(&id) {
+                self.live_bytes -= stream.bytes();
+                self.has_moved = true;
+            }
+        }
     }
 
     /// Returns the record of the journal below which it may remove segments, if that has risen.
@@ -376,7 +388,7 @@ impl SharedJournal {
     }
 
     pub(super) fn has_records(&self, name: &LogName) -> bool {
-        self.streams.values().any(|stream| stream.name == *name)
+        self.streams_of.contains_key(name)
     }
 
     fn oldest(&self) -> Option<(&LogName, Place)> {
