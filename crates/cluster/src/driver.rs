@@ -279,7 +279,7 @@ pub struct Opening {
     /// Number of the log's latest generation.
     #[doc(hidden)]
     pub generation: u32,
-    /// `true` if every program that can run this catalog understands random ids of sessions.
+    /// `false` while older programs may run the log, which do not follow this catalog.
     #[doc(hidden)]
-    pub draws_sessions: bool,
+    pub has_catalog: bool,
 }

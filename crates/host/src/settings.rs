@@ -41,10 +41,11 @@ pub struct Settings {
     pub may_found: bool,
     /// Quiet time after which the log [rests](quorate_core::Replica::rest_after). Default: never.
     pub rests_after: Option<Duration>,
-    /// `true` if no program up to commit `6edbacbe` can be a member. Sessions then get random ids
-    /// although some members were never heard. Default: `false`.
+    /// `true` if the log is in a catalog that no program up to commit `6edbacbe` can run. Sessions
+    /// then get random ids although some members were never heard, and it is up to the catalog to
+    /// begin a lost log in memory again. Default: `false`.
     #[doc(hidden)]
-    pub draws_sessions: bool,
+    pub has_catalog: bool,
     /// `false` if a sole founder founds at once although it `repairs`.
     pub(crate) listens: bool,
 }
@@ -67,7 +68,7 @@ impl Settings {
             has_seeds: false,
             may_found: true,
             rests_after: None,
-            draws_sessions: false,
+            has_catalog: false,
             listens: true,
         }
     }

@@ -202,6 +202,9 @@ impl<D: Disk> Store<D> {
         if let Some(quiet) = self.settings.rests_after {
             replica.rest_after(quiet);
         }
+        if self.settings.has_catalog && !self.settings.is_persistent() {
+            replica.forbid_empty_return();
+        }
         let start = Start {
             settings: self.settings,
             life: self.life,

@@ -110,6 +110,12 @@ fn the_health_says_why_a_silent_read_copy_is_not_replaced() {
     assert_cluster_passes(78_001_675);
 }
 
+#[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
+fn a_new_log_in_memory_begins_again_if_two_of_its_founders_restart() {
+    assert_cluster_passes(80_002_822);
+}
+
 #[track_caller]
 fn assert_switches_pass(seed: u64) {
     let plan = SWITCHES.draw(seed, &quorate_sim::Options::default());

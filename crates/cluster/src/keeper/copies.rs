@@ -469,6 +469,6 @@ fn opening_of(log: &Log, catalog: &Catalog) -> Opening {
         generation: log.generation_number(),
         voters: log.founders.clone(),
         founds: false,
-        draws_sessions: !catalog.is_inherited,
+        has_catalog: !catalog.is_inherited,
     }
 }

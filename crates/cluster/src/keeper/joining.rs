@@ -92,7 +92,7 @@ impl Keeper {
             voters,
             founds,
             generation: 0,
-            draws_sessions: true,
+            has_catalog: true,
         };
         self.open(CopyId::CATALOG, own, opening);
     }

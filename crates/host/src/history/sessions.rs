@@ -32,7 +32,7 @@ impl<D: Disk> Admission<D> {
         // A log in memory could not remember the decision, so it draws from its founding on.
         self.own.record.draws_sessions = is_decided
             || self.files.is_none()
-            || self.start.settings.draws_sessions
+            || self.start.settings.has_catalog
             || self.all_know_drawn_sessions();
     }
 

@@ -79,7 +79,7 @@ fn an_older_program_that_was_removed_is_disconnected() {
 #[test]
 fn a_log_of_a_catalog_does_not_wait_for_an_absent_founder() {
     let mut members =
-        [1, 2].map(|id| Member::with(id, THREE, |settings| settings.draws_sessions = true));
+        [1, 2].map(|id| Member::with(id, THREE, |settings| settings.has_catalog = true));
     connect(&mut members);
     assert!(members.iter_mut().all(Member::draws));
 }

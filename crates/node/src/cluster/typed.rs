@@ -160,7 +160,7 @@ impl Program for Typed {
             } else {
                 LastReserve::Leaves
             };
-            let log = log.draws_sessions(opening.draws_sessions);
+            let log = log.has_catalog(opening.has_catalog);
             let node = open_copy(&host, &Self::name(id), log, opening.founds).await?;
             #[cfg(feature = "archive")]
             if let Some(archiver) = archiver {

@@ -22,7 +22,7 @@ pub struct LogConfig<S: StateMachine> {
     changes: Vec<Adjust>,
     /// Name of the log in log lines, if its user knows it by another than the host does.
     pub(crate) label: Option<String>,
-    pub(super) draws_sessions: bool,
+    pub(super) has_catalog: bool,
     pub(crate) reserve: LastReserve,
     /// Founder that campaigns without waiting for an election timeout.
     pub(crate) first_leader: Option<NodeId>,
@@ -62,7 +62,7 @@ impl<S: StateMachine> LogConfig<S> {
             supervision: Supervision::Host,
             changes: Vec::new(),
             label: None,
-            draws_sessions: false,
+            has_catalog: false,
             reserve: LastReserve::Absent,
             first_leader: None,
         }
@@ -81,7 +81,7 @@ impl<S: StateMachine> LogConfig<S> {
             supervision: Supervision::None,
             changes: Vec::new(),
             label: None,
-            draws_sessions: false,
+            has_catalog: false,
             reserve: LastReserve::Absent,
             first_leader: None,
         }
@@ -108,10 +108,10 @@ impl<S: StateMachine> LogConfig<S> {
         self
     }
 
-    /// Sets [`Settings::draws_sessions`](quorate_host::Settings::draws_sessions).
+    /// Sets [`Settings::has_catalog`](quorate_host::Settings::has_catalog).
     #[doc(hidden)]
-    pub const fn draws_sessions(mut self, at_once: bool) -> Self {
-        self.draws_sessions = at_once;
+    pub const fn has_catalog(mut self, has_catalog: bool) -> Self {
+        self.has_catalog = has_catalog;
         self
     }
 

@@ -287,7 +287,7 @@ impl State {
                 .transpose()?;
             let claim = self.logs.claim(name)?.closed()?;
             let supervision = log.supervision;
-            let draws_sessions = log.draws_sessions;
+            let has_catalog = log.has_catalog;
             let reserve = log.reserve;
             let first_leader = log.first_leader;
             let (config, program) = log.apply(lock(&self.config).clone());
@@ -311,7 +311,7 @@ impl State {
             self.check_opening(named.as_ref(), &config, absent)?;
             let parts = self.parts(named.clone(), config, absent, supervision);
             let mut parts = parts.await?;
-            parts.settings.draws_sessions = draws_sessions;
+            parts.settings.has_catalog = has_catalog;
             parts.reserve = reserve;
             parts.leads_first = first_leader == Some(parts.config.id);
             let _permit = self.openings.acquire().await;

@@ -18,8 +18,8 @@ use super::salvage::Salvage;
 use crate::replica::event::{Clock, Effect, Effects};
 use crate::replica::{Replica, ReplicaMessage};
 use crate::{
-    Batch, CommandId, Committed, Input, Instant, Life, NodeId, Participation, ReplicatedLog,
-    Retention, RoleKind, SenderInfo, StateMachine,
+    Batch, CommandId, Committed, Input, Instant, Life, NodeId, Participation, Position,
+    ReplicatedLog, Retention, RoleKind, SenderInfo, StateMachine,
 };
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
@@ -29,6 +29,14 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if matches!(retention, Retention::Partial | Retention::Repaired) {
             self.exclude(now);
         }
+    }
+
+    /// Keeps a returning member excluded until an entry names it as a voter, even if the others are
+    /// no quorum. Empty founders would otherwise elect each other, and contradict what a third has
+    /// committed. Call this only if somebody else begins a lost log again.
+    #[doc(hidden)]
+    pub const fn forbid_empty_return(&mut self) {
+        self.returning.may_be_empty = false;
     }
 
     /// Lets this member take part at once: it has founded its cluster, so it has lost nothing.
@@ -219,6 +227,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Returns `true` if the voters with complete data form no quorum, and this member may then continue with what is left.
     fn is_last_resort(&self) -> bool {
         if self.returning.retention == Retention::Repaired {
+            return false;
+        }
+        if !self.returning.may_be_empty && self.leading.status.configured == Position::ZERO {
             return false;
         }
         let configuration = self.log.configuration();

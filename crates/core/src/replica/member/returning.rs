@@ -14,6 +14,8 @@ use crate::{Instant, Life, Mark, NodeId, Participation, Position, Retention, Sen
 pub(crate) struct Returning {
     pub(super) retention: Retention,
     pub(super) participation: Participation,
+    /// `true` if this member may become a last resort although only its settings name it as a voter.
+    pub(super) may_be_empty: bool,
     /// Members that report a return.
     pub(super) others: BTreeSet<NodeId>,
     /// Start number with which each member last returned. Messages of earlier processes are ignored.
@@ -46,6 +48,7 @@ impl Returning {
         Self {
             retention: Retention::Complete,
             participation: Participation::Full,
+            may_be_empty: true,
             others: BTreeSet::new(),
             since: MemberMap::new(),
             proof: None,

@@ -391,7 +391,7 @@ impl Program for Shards {
         opening: Opening,
     ) -> Pin<Box<dyn Future<Output = Result<OpenCopy<Self::Copy>, HostError>> + Send>> {
         let (this, map) = (Arc::clone(&self.host), self.host.router.map());
-        let log = (this.make_log)(&opening).draws_sessions(opening.draws_sessions);
+        let log = (this.make_log)(&opening).has_catalog(opening.has_catalog);
         Box::pin(async move {
             // The map is that of the catalog which has given this order.
             let shard = &map.catalog.shards[&id.log.into()];

@@ -233,7 +233,7 @@ impl World<'_> {
         };
         let (mut settings, mut environment) = (self.settings(at.host), self.environment(at.host));
         settings.joins = !opening.founds;
-        settings.draws_sessions = opening.draws_sessions;
+        settings.has_catalog = opening.has_catalog;
         let store = if self.is_in_memory(at.log) {
             settings.journal.durability = Durability::Memory;
             // If the clock went back, the copy would be refused until that caught up (docs/lost-data.md).
