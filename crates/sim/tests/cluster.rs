@@ -116,6 +116,18 @@ fn a_new_log_in_memory_begins_again_if_two_of_its_founders_restart() {
     assert_cluster_passes(80_002_822);
 }
 
+#[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
+fn a_restore_ends_although_its_release_has_long_waited_for_a_quorum() {
+    assert_cluster_passes(80_005_441);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
+fn a_restore_waits_if_the_catalog_loses_its_quorum_before_the_release() {
+    assert_cluster_passes(80_010_861);
+}
+
 #[track_caller]
 fn assert_switches_pass(seed: u64) {
     let plan = SWITCHES.draw(seed, &quorate_sim::Options::default());

@@ -39,8 +39,13 @@ impl World<'_> {
 
     /// Returns `true` if a copy of a member has counted lately, also one that is lost since.
     fn was_live(&self, member: NodeId, log: usize) -> bool {
-        let mut own = self.all_of(log).filter(|at| self.id_of(*at) == member);
-        own.any(|at| self[at].copy.live_at.is_some_and(|it| self.is_recent(it)))
+        self.last_live(member, log)
+            .is_some_and(|at| self.is_recent(at))
+    }
+
+    fn last_live(&self, member: NodeId, log: usize) -> Option<Moment> {
+        let own = self.all_of(log).filter(|at| self.id_of(*at) == member);
+        own.filter_map(|at| self[at].copy.live_at).max()
     }
 
     fn is_live_for(&self, member: NodeId, log: usize, time: Duration) -> bool {
@@ -332,16 +337,25 @@ impl World<'_> {
         let released = former
             .all_logs()
             .filter(|(id, _)| truth.logs.get(id).is_some_and(|log| !log.is_restoring));
-        for log in released.filter_map(|(_, log)| former.logs.get(&log.replaces?)) {
+        // A catalog without a quorum can take any time to commit a release.
+        let was_recent = |id: LogId, at: Moment| {
+            at.after(STALE) >= *cluster.restores.releases.get(&id).unwrap_or(&self.now)
+        };
+        let replaced =
+            released.filter_map(|(id, log)| Some((id, former.logs.get(&log.replaces?)?)));
+        for (id, log) in replaced {
             let unheard = log.hosts.iter().filter(|host| {
                 former.state_of(**host) == HostState::Active
-                    && !self.is_recent(cluster.places[index(**host)].ran)
+                    && !was_recent(id, cluster.places[index(**host)].ran)
             });
             let holds = log.hosts.len() == 1 || 2 * unheard.count() <= log.hosts.len();
             let invariant = "a replaced log has no silent majority (G13)";
             ensure(holds, invariant, || format!("{log:?}"))?;
         }
-        let was_live = |host, copy| self.was_live(host, cluster.indexes[&copy]);
+        let was_live = |host, copy: CopyId| {
+            self.last_live(host, cluster.indexes[&copy])
+                .is_some_and(|at| was_recent(copy.log, at))
+        };
         for event in cluster.restores.check_names(former, truth, was_live)? {
             self.trace.mark(event);
         }
@@ -388,8 +402,13 @@ impl World<'_> {
         })
     }
 
-    pub(super) fn note_planned_moves(&mut self, orders: &[Order]) {
+    pub(super) fn note_plans(&mut self, orders: &[Order]) {
         let now = self.now;
+        for order in orders {
+            if let Order::Release(log) = order {
+                self.cluster_mut().restores.releases.insert(*log, now);
+            }
+        }
         for facts in &mut self.cluster_mut().logs {
             let moves =
                 |it: &Order| matches!(it, Order::Change { log, .. } if *log == facts.copy.log);

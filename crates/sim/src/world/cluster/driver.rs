@@ -294,7 +294,7 @@ impl World<'_> {
                 for order in &orders {
                     reuse::check_order(self, order)?;
                 }
-                self.note_planned_moves(&orders);
+                self.note_plans(&orders);
                 return self.spawn(host, KeeperEvent::Propose(orders));
             }
             Action::Copy(copy, task) => return self.take_task(host, copy, task),

@@ -173,11 +173,12 @@ impl World<'_> {
     }
 
     /// Returns `true` if the catalog has lost its quorum before a host has learned the history of a
-    /// log. That host cannot tell whether its copy is the right one, so only the others serve.
+    /// log, or the end of its restore. That host cannot tell whether its copy is the right one, so
+    /// only the others serve.
     pub(super) fn has_missed_birth(&self, at: At, id: LogId) -> bool {
         let driver = self.hosts[at.host].driver.as_ref();
         let known = driver.and_then(|driver| driver.keeper.catalog().logs.get(&id));
-        known.is_some_and(|log| log.history.is_none()) && self.is_stranded(0)
+        known.is_some_and(|log| log.history.is_none() || log.is_restoring) && self.is_stranded(0)
     }
 
     fn lacks_hosts(&self, log: &Log) -> bool {

@@ -31,6 +31,8 @@ pub(super) struct Restores {
     imported: BTreeSet<LogId>,
     /// Lowest number of copies that each log has wanted during its restore.
     least_copies: BTreeMap<LogId, u8>,
+    /// Last time at which the release of each log was proposed.
+    pub(super) releases: BTreeMap<LogId, Moment>,
     /// Logs that an operator has ordered to drop, and to replace.
     dropped: BTreeSet<LogId>,
     replaced: BTreeSet<LogId>,
