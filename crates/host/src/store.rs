@@ -197,14 +197,7 @@ impl<D: Disk> Store<D> {
         self.limit_batches(&mut config);
         self.log_recovery(&state.snapshots);
         let mut replica = Replica::new(config, log, state.restored);
-        replica.split_batches();
-        replica.catch_up_at_start();
-        if let Some(quiet) = self.settings.rests_after {
-            replica.rest_after(quiet);
-        }
-        if self.settings.has_catalog && !self.settings.is_persistent() {
-            replica.forbid_empty_return();
-        }
+        self.configure(&mut replica);
         let start = Start {
             settings: self.settings,
             life: self.life,
@@ -232,6 +225,18 @@ impl<D: Disk> Store<D> {
             snapshots: state.snapshots,
             admission,
         })
+    }
+
+    /// Switches on the rules that a replica has on a host with these settings.
+    fn configure<L: ReplicatedLog, S: StateMachine>(&self, replica: &mut Replica<L, S>) {
+        replica.split_batches();
+        replica.catch_up_at_start();
+        if let Some(quiet) = self.settings.rests_after {
+            replica.rest_after(quiet);
+        }
+        if self.settings.has_catalog && !self.settings.is_persistent() {
+            replica.forbid_empty_return();
+        }
     }
 
     /// Restores the log from the journal.
