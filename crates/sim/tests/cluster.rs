@@ -118,6 +118,12 @@ fn a_new_log_in_memory_begins_again_if_two_of_its_founders_restart() {
 
 #[test]
 #[ignore = "long: `cargo xtask ci` runs it optimised"]
+fn a_dead_host_is_replaced_after_the_brake_has_ended_by_itself() {
+    assert_cluster_passes(81_003_136);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_restore_ends_although_its_release_has_long_waited_for_a_quorum() {
     assert_cluster_passes(80_005_441);
 }

@@ -209,9 +209,13 @@ impl World<'_> {
             && view_says(self, self.cluster().logs[log].copy, &["should lead"])
     }
 
-    /// Returns `true` if the catalog has lost its quorum, or so many hosts are dead that the brake
-    /// may hold.
+    /// Returns `true` if the catalog has lost its quorum, or the brake may hold.
     pub(super) fn is_stuck(&self) -> bool {
+        self.is_stranded(0) || self.may_be_braked()
+    }
+
+    /// Returns `true` if so many hosts with copies or votes are dead that the brake may hold.
+    pub(super) fn may_be_braked(&self) -> bool {
         let (voters, hosts) = (self.voters(), self.cluster().truth.members());
         let dead = hosts.filter(|it| self.cluster().places[index(it.0)].is_dead);
         let holders = dead.filter(|(host, _)| {
@@ -223,7 +227,7 @@ impl World<'_> {
                         .any(|hosts| hosts.contains(host))
                 })
         });
-        self.is_stranded(0) || holders.count() > 1
+        holders.count() > 1
     }
 
     /// Returns `true` if all goals can be met without an operator.

@@ -131,6 +131,8 @@ pub(super) struct Script {
     met: Option<((u64, Epoch), Moment)>,
     /// `true` if no goal needed an operator at the last look.
     was_able: bool,
+    /// `true` if the brake may have held at the last look.
+    was_braked: bool,
     /// Time of the last fault, once they are over and no link is cut.
     pub(super) calm_since: Option<Moment>,
     pub(super) is_frozen: bool,
@@ -374,6 +376,11 @@ impl World<'_> {
     }
 
     fn settle_cluster(&mut self) -> Taken {
+        // The wait before a replacement begins anew when the brake ends, so the time limit does, too.
+        let is_braked = self.may_be_braked();
+        if std::mem::replace(&mut self.script().was_braked, is_braked) && !is_braked {
+            self.script().track.began = self.now;
+        }
         let epoch = self
             .leader_of(0)
             .map(|at| self.running(at).state.status.epoch);
