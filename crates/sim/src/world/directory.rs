@@ -127,6 +127,7 @@ impl World<'_> {
         settings.joins = joins || (is_listed && self.rng.one_in(2));
         if !is_listed && !joins {
             self.prepare_founding(at, directory)?;
+            self.note_founders(at, &cluster.members);
         }
         self[at].facts.may_be_there = true;
         let store = directory.open_log(&name, &settings, environment, |view| disk.showing(view))?;

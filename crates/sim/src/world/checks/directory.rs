@@ -201,6 +201,13 @@ impl World<'_> {
         members.votes(self.id_of(at)) && members.voters().len() == 1 && !members.is_joint()
     }
 
+    /// Notes an opening as one of these `founders`. A sole founder is the only voter, also if its
+    /// start fails before the first turn.
+    pub(in crate::world) fn note_founders(&mut self, at: At, founders: &[NodeId]) {
+        let is_sole_founder = founders == [self.id_of(at)];
+        self[at].facts.was_alone |= is_sole_founder;
+    }
+
     /// Notes after a turn whether a log has other voters.
     pub(in crate::world) fn note_voters(&mut self, at: At) {
         let (configured, facts) = (self.running(at).state.status.configured, &self[at].facts);

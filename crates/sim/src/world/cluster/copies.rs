@@ -251,6 +251,7 @@ impl World<'_> {
             }
             if opening.founds {
                 directory.clear_mark(&name)?;
+                self.note_founders(at, &cluster.members);
             }
             self[at].facts.may_be_there = true;
             let disk = self.hosts[at.host].disk.clone();
