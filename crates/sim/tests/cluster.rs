@@ -163,3 +163,15 @@ fn the_health_says_why_a_log_keeps_a_copy_too_many() {
 fn deleted_copies_do_not_make_their_host_count_as_down() {
     assert_switches_pass(8_411_597);
 }
+
+#[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
+fn a_new_log_gets_a_primary_although_a_founder_has_missed_its_birth() {
+    assert_cluster_passes(93_006_584);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
+fn the_health_says_why_the_backups_of_a_lone_primary_are_not_replaced() {
+    assert_cluster_passes(93_004_349);
+}

@@ -49,6 +49,9 @@ pub(super) struct Kept {
     pub(super) is_of_history: bool,
     /// `true` if it also counts in its log.
     pub(super) is_whole: bool,
+    /// `true` if it counts in a log whose history this host has not learned from the catalog. It
+    /// serves nothing, but the hosts that have learned it may need this copy for a majority.
+    pub(super) is_founder: bool,
     pub(super) serves: bool,
     pub(super) is_watched: bool,
     pub(super) failed_since: Option<Instant>,
@@ -128,6 +131,7 @@ impl Keeper {
                 kept.failed_since = None;
             }
             (kept.serves, kept.is_watched, kept.is_of_history) = (false, false, false);
+            kept.is_founder = false;
             kept.is_whole = *id == CopyId::CATALOG
                 && state.is_some_and(|it| it.history.is_some() && !it.is_returning);
             if *id != CopyId::CATALOG && !is_wanted(*id) && self.is_confirmed() {
@@ -218,11 +222,22 @@ impl Keeper {
             state.status.configured
         };
         let has_data = !log.is_in_memory() || known > Position::ZERO;
-        kept.is_whole =
-            kept.is_of_history && has_data && !state.is_returning && copy.problem().is_none();
+        let counts = has_data && !state.is_returning && copy.problem().is_none();
+        kept.is_whole = kept.is_of_history && counts;
+        kept.is_founder = log.history.is_none() && state.history.is_some() && counts;
+        self.look_after(id, log, copy, state);
+    }
+
+    /// Takes the next step for an open copy, once it is known whether that counts in its log.
+    fn look_after(&mut self, id: CopyId, log: &Log, copy: &CopyState, state: &LogState) {
+        let (kept, is_unrecorded) = (&self.copies[&id], log.history == Some(Log::UNRECORDED));
         let records = is_unrecorded && kept.is_whole && state.leads() && !self.catalog.is_inherited;
         if log.history.is_none() || records {
             self.give_birth(id, log, state);
+        }
+        let kept = &self.copies[&id];
+        if records || (log.history.is_none() && !kept.is_founder) {
+            // Nothing else is due before the birth.
         } else if self.catalog.is_inherited {
             // Older programs lead in another way, so all changes wait until those are gone.
         } else if state.copy.sealing.generation.number != log.generation_number() {

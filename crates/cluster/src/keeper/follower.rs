@@ -15,9 +15,14 @@ use crate::view::thresholds::STALL;
 const PROMOTION_TURN: Duration = Duration::from_secs(2);
 
 impl Kept {
+    /// Returns `true` if the copy can help to replace its leader.
+    const fn counts(&self) -> bool {
+        self.is_whole || self.is_founder
+    }
+
     /// Returns `true` if the copy has long heard no leader.
     pub(super) fn is_orphan(&self, now: Instant) -> bool {
-        let since = self.orphan_since.filter(|_| self.is_whole);
+        let since = self.orphan_since.filter(|_| self.counts());
         since.is_some_and(|since| now.since(since) >= STALL)
     }
 }
@@ -41,7 +46,7 @@ impl Keeper {
         self.note_leader(id, state);
         let kept = &self.copies[&id];
         self.is_busy |= !kept.is_whole;
-        if !kept.is_whole || !(votes || is_outgoing) {
+        if !kept.counts() || !(votes || is_outgoing) {
             return;
         }
         let may_promote = kept.is_orphan(now) && !log.policy.protocol.is_consensus();

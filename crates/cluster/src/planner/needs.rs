@@ -364,7 +364,13 @@ impl Case<'_> {
     /// Says when the cluster replaces a silent host, or why not. `None` if only that host can help.
     fn replacement(&self, host: NodeId) -> Option<Remedy> {
         let view = self.view;
-        if self.obstacle().is_some() || !self.would_replacing_help(host) {
+        if let Some(obstacle) = self.obstacle() {
+            // A log that is down says so anyway, but a primary may serve without a quorum.
+            let serves_alone = matches!(self.log.policy.write_ack, WriteAck::None | WriteAck::One)
+                && view.leader(self.copy, self.log).is_some();
+            (serves_alone && obstacle == Remedy::NoQuorum)
+                .then_some(Remedy::NoQuorumToReplace(host))
+        } else if !self.would_replacing_help(host) {
             None
         } else if view.candidates(self.log).next().is_none() {
             Some(Remedy::NoReplacement(host))

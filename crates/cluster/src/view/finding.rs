@@ -237,6 +237,7 @@ pub(crate) enum Remedy {
     Unmanaged(NodeId),
     NoReplacement(NodeId),
     Braked(NodeId),
+    NoQuorumToReplace(NodeId),
     NoHost,
     NoTwoHosts,
     NoHostForReader,

@@ -371,6 +371,8 @@ table! {
     Self::NoReplacement(host) => "", "", step: "start host {host}, or add a host that can replace it";
     Self::Braked(host) => "", ": so many are that none is replaced",
         step: "start host {host}, or drain it if it is dead";
+    Self::NoQuorumToReplace(host) => "", ", and the log has no quorum that could replace it",
+        step: "start host {host}, or check its links";
     Self::NoHost => "", ", and no other host can take a copy", step: "add one more host";
     Self::NoTwoHosts => "", ", and grows once two more hosts can take a copy",
         step: "add or start one more host";

@@ -8,6 +8,7 @@ fn bench(level: &str, voters: &[u64]) -> Bench {
         let policy = format!("primary-backup/push/{level}/local");
         log.policy = policy.parse().expect("a policy");
         log.hosts = voters.iter().copied().map(NodeId).collect();
+        log.copies = voters.len().try_into().expect("a few");
     })
 }
 
@@ -29,6 +30,43 @@ fn a_majority_promotes_a_backup_at_quorum_and_all() {
         let why = health.logs[0].outage().expect("it has no primary");
         assert_eq!(why.contains("promote"), !promotes, "{why}");
     }
+}
+
+#[test]
+fn a_founder_that_has_not_learned_of_the_birth_helps_to_replace_the_primary() {
+    for is_returning in [false, true] {
+        let mut bench = Bench::new(Some(running(HISTORY, &[1, 2, 3], 0)), |log| {
+            log.policy = "primary-backup/push/quorum/local"
+                .parse()
+                .expect("a policy");
+            log.hosts = (1..=3).map(NodeId).collect();
+            log.history = None;
+        });
+        bench.has_quorum = false;
+        state(&mut bench).status.leader = None;
+        state(&mut bench).is_returning = is_returning;
+        assert_eq!(bench.run(12), []);
+        let own = bench.keeper.heard.copy(NodeId(1), COPY);
+        assert_eq!(own.expect("it runs").orphan.is_some(), !is_returning);
+
+        let other = bench.report.insert(report(Condition::Whole));
+        other.copies.entry(COPY).or_default().orphan = Some(Position::ZERO);
+        assert_eq!(bench.run(12).contains(&Task::Promote), !is_returning);
+        assert!(!bench.keeper.serves(COPY));
+    }
+}
+
+#[test]
+fn the_health_says_why_a_lone_primary_gets_no_new_backups() {
+    let mut bench = bench("one", &[1, 2, 3]);
+    let status = &mut state(&mut bench).status;
+    status.role = RoleKind::Leader;
+    status.leader = Some(NodeId(1));
+    bench.run(12);
+    let log = &bench.keeper.view().logs[0];
+    assert!(log.serves);
+    let why = "host 2 is silent, and the log has no quorum that could replace it";
+    assert!(log.unmet[0].why.contains(why), "{:?}", log.unmet);
 }
 
 #[test]
