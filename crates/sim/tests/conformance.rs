@@ -8,8 +8,8 @@ use quorate_core::Rng;
 use quorate_journal::{FileDisk, MemDisk};
 use quorate_sim::conformance::replicated_log;
 use quorate_sim::protocols::{
-    ALL, AnyProtocol, CLUSTER, HOSTS, PAXOS_MIXED, PRIMARY_BACKUP, PaxosProtocol, RaftProtocol,
-    SWITCHES,
+    ALL, AnyProtocol, CLUSTER, HOSTS, PAXOS_MIXED, PRIMARY_BACKUP, PRIMARY_BACKUP_LINKED,
+    PaxosProtocol, RaftProtocol, SWITCHES,
 };
 use quorate_sim::{
     Ledger, LedgerMachine, Options, Workload, disk_conformance, log_conformance,
@@ -62,6 +62,12 @@ fn each_simulated_log_passes_a_short_run() {
 #[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn each_simulated_log_passes_its_first_seeds() {
     assert_each_log_passes(0..3, &Options::default());
+}
+
+#[test]
+fn the_operator_turns_from_a_member_that_knows_only_former_voters() {
+    let plan = PRIMARY_BACKUP_LINKED.draw(2_410_295_017, &Options::default());
+    assert_eq!(PRIMARY_BACKUP_LINKED.run(&plan, false).violation, None);
 }
 
 #[test]

@@ -156,6 +156,12 @@ fn voting(shown: &[Sight<'_>]) -> Vec<usize> {
     voting.map(|one| one.member).collect()
 }
 
+/// Returns the members that have a vote as far as they know themselves.
+fn voting_by_themselves(shown: &[Sight<'_>]) -> Vec<usize> {
+    let voting = shown.iter().filter(|one| one.members.votes(one.id()));
+    voting.map(|one| one.member).collect()
+}
+
 /// Returns `true` if a quorum follows a leader.
 fn is_led(shown: &[Sight<'_>]) -> bool {
     let mut leaders = shown
@@ -187,11 +193,25 @@ impl World<'_> {
         self.after(Duration::ZERO, Event::Promote { at, force });
     }
 
+    /// Returns the members that the operator takes for voters.
+    ///
+    /// A member may have agreed to the latest epoch, and yet know only former voters. If it is the
+    /// only one of those in sight after the faults, and has found no quorum, the others are asked.
+    fn candidates(&self, history: usize, shown: &[Sight<'_>]) -> Vec<usize> {
+        let (voting, operator) = (voting(shown), self.histories[history].operator.as_ref());
+        let unanswered = operator.and_then(|operator| operator.unanswered);
+        if self.phase != Phase::Faults && unanswered.is_some_and(|member| voting == [member]) {
+            voting_by_themselves(shown)
+        } else {
+            voting
+        }
+    }
+
     /// Checks if a history has a leader.
     pub(super) fn on_operate(&mut self, history: usize) {
         let shown = self.in_sight(history);
         let led = is_led(&shown) || !self.needs_promotions(self.histories[history].log);
-        let voting = voting(&shown);
+        let voting = self.candidates(history, &shown);
         // A forced promotion can void every fetch, so it is a fault. None comes while members are
         // given their time to catch up, unless it may undo an earlier one.
         let is_calm =
