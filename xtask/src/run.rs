@@ -86,7 +86,7 @@ pub(crate) fn loom() -> Result<bool> {
 
 /// Compares the published crates with those of the last release. Returns `true` if nothing is missing.
 pub(crate) fn semver() -> Result<bool> {
-    const LAST_RELEASE: &str = "e125cb3b";
+    const LAST_RELEASE: &str = "4ca77fbd";
     const NEW_CRATES: [&str; 0] = [];
     let mut command = cargo();
     command

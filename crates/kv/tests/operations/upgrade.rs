@@ -14,12 +14,12 @@ use crate::cluster::Cluster;
 use crate::process::{Member, NEW, member, until};
 use crate::shards::rows;
 
-/// Commits of the versions 0.1.0 to 0.1.3. Two commits call themselves 0.1.2.
+const LAST_RELEASE: &str = "4ca77fbd";
+/// Commits of the releases before it that have shards: 0.1.3, and the two that call themselves 0.1.2.
+const WITH_SHARDS: [&str; 3] = ["e125cb3b", "1d9b9bef", "6edbacbe"];
+/// Commits of 0.1.1 and 0.1.0.
+const WITHOUT_SHARDS: [&str; 2] = ["498a393", FIRST_VERSION];
 const FIRST_VERSION: &str = "3f5634f";
-const SECOND_VERSION: &str = "498a393";
-const THIRD_VERSION: &str = "6edbacbe";
-const FOURTH_VERSION: &str = "1d9b9bef";
-const FIFTH_VERSION: &str = "e125cb3b";
 /// Longest time without an acknowledged write. A failover takes about a second; a busy machine takes longer.
 const OUTAGE_MAX: Duration = Duration::from_secs(20);
 const WRITERS: usize = 4;
@@ -162,30 +162,36 @@ fn write(writer: usize, members: &Mutex<Vec<String>>, done: &AtomicBool) -> (usi
 }
 
 #[test]
-#[ignore = "builds old versions: cargo xtask upgrade"]
-fn members_are_updated_one_by_one_under_load() {
-    update_from(FIFTH_VERSION);
-    update_from(FOURTH_VERSION);
-    update_from(THIRD_VERSION);
-    update_from(SECOND_VERSION);
-    update_from(FIRST_VERSION);
+#[ignore = "builds an old version: cargo xtask upgrade"]
+fn servers_are_updated_from_the_last_release() {
+    update_from(LAST_RELEASE);
+    exchange_snapshots_with(LAST_RELEASE);
+    update_shards_from(LAST_RELEASE);
 }
 
 #[test]
 #[ignore = "builds old versions: cargo xtask upgrade"]
-fn members_catch_up_by_snapshots_from_other_versions() {
-    for commit in [
-        FIFTH_VERSION,
-        FOURTH_VERSION,
-        THIRD_VERSION,
-        SECOND_VERSION,
-        FIRST_VERSION,
-    ] {
-        let old = build(commit);
-        let old = old.to_str().unwrap();
-        catch_up(old, NEW);
-        catch_up(NEW, old);
+fn servers_are_updated_from_older_releases() {
+    for commit in WITH_SHARDS.into_iter().chain(WITHOUT_SHARDS) {
+        update_from(commit);
+        exchange_snapshots_with(commit);
     }
+}
+
+#[test]
+#[ignore = "builds old versions: cargo xtask upgrade"]
+fn shards_are_updated_from_older_releases() {
+    for commit in WITH_SHARDS {
+        update_shards_from(commit);
+    }
+}
+
+/// Lets a member of each version catch up by a snapshot of the other.
+fn exchange_snapshots_with(commit: &str) {
+    let old = build(commit);
+    let old = old.to_str().unwrap();
+    catch_up(old, NEW);
+    catch_up(NEW, old);
 }
 
 /// Lets a member miss entries that the two others have dropped, when it has a snapshot of its own.
@@ -224,6 +230,7 @@ fn agree_on_a_history(members: &[Member]) {
     }
 }
 
+/// Updates the members one by one under load, and some of them back.
 fn update_from(commit: &str) {
     let old = build(commit);
     let (old, new) = (old.to_str().unwrap(), NEW);
@@ -284,14 +291,7 @@ fn update_from(commit: &str) {
     assert_eq!(members[1].ask("GET n\n"), "$1\r\n1\r\n");
 }
 
-#[test]
-#[ignore = "builds an old version: cargo xtask upgrade"]
-fn a_cluster_with_shards_is_updated_under_load_and_then_manages_itself() {
-    update_shards_from(FIFTH_VERSION);
-    update_shards_from(FOURTH_VERSION);
-    update_shards_from(THIRD_VERSION);
-}
-
+/// Updates a cluster with shards under load, which then manages itself.
 fn update_shards_from(commit: &str) {
     let (old, mut hosts) = (build(commit), Cluster::new());
     let start = |hosts: &mut Cluster, program: &str, id: u64| {

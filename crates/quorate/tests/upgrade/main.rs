@@ -9,12 +9,14 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::{Mutex, PoisonError};
 
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
-/// Commits of the releases from 0.1.3 on. Earlier ones cannot change a policy.
-const RELEASES: [&str; 1] = ["e125cb3b"];
+const LAST_RELEASE: &str = "4ca77fbd";
+/// Commits of the releases before it, from 0.1.3 on. Earlier ones cannot change a policy.
+const OLDER_RELEASES: [&str; 1] = ["e125cb3b"];
 /// Names of the logs, and their first policies. The first three keep theirs.
 const LOGS: [(&str, &str); 4] = [
     ("raft", "raft"),
@@ -237,9 +239,23 @@ impl Deployment {
 
 #[test]
 #[ignore = "builds an old version: cargo xtask upgrade"]
-fn a_cluster_is_updated_host_by_host_under_load() {
+fn hosts_are_updated_from_the_last_release() {
+    update_from(&[LAST_RELEASE]);
+}
+
+#[test]
+#[ignore = "builds old versions: cargo xtask upgrade"]
+fn hosts_are_updated_from_older_releases() {
+    update_from(&OLDER_RELEASES);
+}
+
+/// Updates a cluster of each release host by host, under load.
+fn update_from(commits: &[&str]) {
+    // The builds share a directory, and a build replaces a program that another test may run.
+    static BUILDS: Mutex<()> = Mutex::new(());
+    let _alone = BUILDS.lock().unwrap_or_else(PoisonError::into_inner);
     let new = build(None);
-    for commit in RELEASES {
+    for commit in commits {
         let old = build(Some(commit));
         assert!(
             fs::read(&old).unwrap() != fs::read(&new).unwrap(),
