@@ -24,8 +24,9 @@ pub(crate) fn write(
     state: &State,
     checksums: &DatabaseChecksums,
 ) -> io::Result<()> {
-    let contents = (state.digest.to_le_bytes(), VERSION, checksums, state);
+    let contents = (state.digest.to_le_bytes(), VERSION, checksums);
     let mut bytes = postcard::to_extend(&contents, Vec::new()).map_err(io::Error::other)?;
+    bytes.extend(state.encode());
     bytes.extend(xxh3_64(&bytes).to_le_bytes());
     fs::write(database.with_file_name(NAME), bytes)
 }
@@ -41,8 +42,9 @@ pub(crate) fn read(database: &Path) -> io::Result<(State, DatabaseChecksums)> {
     let contents = bytes
         .split_last_chunk()
         .filter(|(contents, hash)| xxh3_64(contents).to_le_bytes() == **hash)
-        .and_then(|(contents, _)| postcard::from_bytes::<([u8; 8], _, _, _)>(contents).ok());
-    let Some((_, VERSION, checksums, state)) = contents else {
+        .and_then(|(contents, _)| postcard::take_from_bytes::<([u8; 8], _, _)>(contents).ok())
+        .and_then(|(head, state)| Some((head, State::decode(state)?)));
+    let Some(((_, VERSION, checksums), state)) = contents else {
         let why = "the checksums of the database are damaged, or those of a later version";
         return Err(io::Error::new(io::ErrorKind::InvalidData, why));
     };

@@ -55,7 +55,7 @@ impl Database {
     async fn send(&self, command: Command) -> Result<Applied<Vec<Output>>, Error> {
         let version = match command.rules() {
             Rules::First => 0,
-            later @ Rules::Second => later as u16,
+            later => later as u16,
         };
         successful(self.log.propose_since(version, command.encode()).await?)
     }
@@ -183,7 +183,7 @@ impl Database {
         };
         let bytes: Vec<u8> = output.rows()?.pop().unwrap_or_default();
         // If it has a later format, the hosts compare the list instead.
-        Ok(Some(postcard::from_bytes(&bytes).unwrap_or_default()))
+        Ok(Some(State::decode(&bytes).unwrap_or_default()))
     }
 }
 

@@ -75,8 +75,9 @@ fn import_file(
         &source.map_err(io::Error::other)?,
         &mut Connection::open(&copy).map_err(io::Error::other)?,
     )?;
+    // Hosts of 0.1.4 can restore this, and later ones switch it.
     let state = State {
-        rules: Rules::LATEST,
+        rules: Rules::Second,
         ..State::default()
     };
     let mut machine = Sqlite::in_folder(folder.path(), state, DatabaseChecksums::of_file(&copy)?)?;

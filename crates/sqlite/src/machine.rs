@@ -141,8 +141,13 @@ impl StateMachine for Sqlite {
         Encoding::switch_in(command)
     }
 
-    fn apply_switch(&mut self, _: ApplyContext, _: u16) {
-        if let Err(failure) = self.vfs.unless_damaged(self.writer.switch()) {
+    fn apply_switch(&mut self, _: ApplyContext, version: u16) {
+        // While a host of 0.1.4 takes part, a new log switches only to the second rules.
+        let rules = match version {
+            2 => Rules::Second,
+            _ => Rules::Third,
+        };
+        if let Err(failure) = self.vfs.unless_damaged(self.writer.switch(rules)) {
             self.failure = Some(failure.to_string());
         }
     }
@@ -234,7 +239,9 @@ impl DiskMachine for Sqlite {
         chunks: &mut dyn Iterator<Item = Bytes>,
     ) -> io::Result<Self> {
         let (state, checksums) = write_pages(chunks, &File::create_new(folder.join(DATABASE))?)?;
-        Self::in_folder(folder, state, checksums)
+        let mut this = Self::in_folder(folder, state, checksums)?;
+        this.writer.allow_for_forgotten_size();
+        Ok(this)
     }
 
     fn close(self) -> io::Result<()> {

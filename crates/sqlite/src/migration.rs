@@ -132,7 +132,7 @@ impl Writer {
         self.limit_temporary_tables()?;
         self.connection.guard.notes().changes_schema = true;
         self.connection.guard.notes().migrated_tables = Some(BTreeSet::new());
-        self.commit(self.bytes, |this| {
+        self.commit(self.counted_bytes(), |this| {
             let former_tables = this.connection.texts(TABLES)?;
             let mut room = Room::new(RESULT_BYTES_MAX);
             let mut dumped = Vec::new();

@@ -18,23 +18,25 @@ pub(crate) enum Rules {
     /// Those of 0.1.3.
     #[default]
     First = 1,
+    /// Those of 0.1.4.
     Second = 2,
+    Third = 3,
 }
 
 impl Rules {
-    pub(crate) const LATEST: Self = Self::Second;
+    pub(crate) const LATEST: Self = Self::Third;
 
     /// Returns the functions that a write cannot use, with the reasons.
     pub(crate) fn refused_functions(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::First => &FUNCTIONS,
-            Self::Second => &FUNCTIONS[1..],
+            Self::Second | Self::Third => &FUNCTIONS[1..],
         }
     }
 }
 
-/// SQLite's functions that exist for a write under the second rules. Any other is removed, so that
-/// a richer build does not turn a stored failure into a success.
+/// SQLite's functions that exist for a write from the second rules on. Any other is removed, so
+/// that a richer build does not turn a stored failure into a success.
 pub(crate) const KNOWN_FUNCTIONS: &str = "\
     -> ->> abs avg bm25 changes char coalesce concat concat_ws count cume_dist current_date \
     current_time current_timestamp date datetime dense_rank first_value format fts3_tokenizer \
@@ -235,7 +237,7 @@ pub(crate) fn check_statement(statement: &Statement, rules: Rules) -> Result<(),
     if statement.begins_with(&["vacuum"]) {
         return Err(refused(match rules {
             Rules::First => "`VACUUM` renumbers row ids, and cannot run in a transaction",
-            Rules::Second => "`VACUUM` cannot run in a transaction: call `vacuum`",
+            Rules::Second | Rules::Third => "`VACUUM` cannot run in a transaction: call `vacuum`",
         }));
     }
     if statement.begins_with(&[""]) {

@@ -12,7 +12,7 @@ pub(crate) const STATE_QUERY: &str = "PRAGMA quorate_state";
 /// starts, so it opens no reader.
 pub(crate) const VERSION_QUERY: &str = "PRAGMA user_version";
 
-/// Snapshots and closed folders store it by postcard.
+/// Snapshots and closed folders store it as [`Self::encode`] gives it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct State {
     /// Hash of all committed changes.
@@ -25,6 +25,10 @@ pub(crate) struct State {
     /// `true` while a `CHECK` from the first rules reads the clock. SQLite's built-in date functions
     /// would fail each write to its table.
     pub(crate) keeps_replaced_dates: bool,
+    /// Before the third rules, for a file that `COMMIT` shrinks: its size just before the last
+    /// `COMMIT`, on which the limits of the next command depend. Version 0.1.4 does not store it.
+    #[serde(skip)]
+    pub(crate) bytes_before_commit: Option<u64>,
 }
 
 impl State {
@@ -36,8 +40,21 @@ impl State {
         }
     }
 
+    /// Returns the fields that 0.1.4 knows, and behind them later ones, which 0.1.4 ignores.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("these types serialize without failing")
+        let encoded = match self.bytes_before_commit {
+            Some(bytes) => postcard::to_allocvec(&(self, bytes)),
+            None => postcard::to_allocvec(self),
+        };
+        encoded.expect("these types serialize without failing")
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (mut this, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
+        if !rest.is_empty() {
+            this.bytes_before_commit = Some(postcard::from_bytes(rest).ok()?);
+        }
+        Some(this)
     }
 
     /// Checks the hashes of a program's migrations against a database that has `applied` some.

@@ -28,12 +28,17 @@ use crate::statement::{Command, Requirements, Work};
 use crate::vfs::Vfs;
 use crate::{Output, SqlError, Statement, Value, rules, time_zone, virtual_tables};
 
+#[cfg(test)]
+mod tests;
+
 // These five decide the results of stored commands, so they must never change.
 
-/// Largest number of steps of a transaction. A migration gets one more for each byte of the database.
-const STEPS_MAX: u64 = 50_000_000;
-/// Largest growth by a transaction, in bytes. A migration may also double the database.
-const GROWTH_MAX: u64 = 256 << 20;
+const LIMITS: Limits = Limits {
+    steps: 50_000_000,
+    growth: 256 << 20,
+};
+/// Bytes that the last `COMMIT` before a snapshot may have freed, if the snapshot does not tell.
+const FORGOTTEN_BYTES: u64 = 4 << 30;
 /// Largest size of the results of a transaction, which its session stores, in bytes.
 pub(crate) const RESULT_BYTES_MAX: usize = 1 << 20;
 /// Largest size of the rows that a statement requires, in bytes.
@@ -48,6 +53,14 @@ const WAL_WAIT_MAX: Duration = Duration::from_millis(20);
 /// Number of commands between two looks at its length.
 const WAL_LOOK_EVERY: u64 = 64;
 
+/// Limits of a transaction. A migration gets one more step and byte for each byte of the database.
+#[derive(Clone, Copy)]
+struct Limits {
+    steps: u64,
+    /// Growth of the database, in bytes.
+    growth: u64,
+}
+
 pub(crate) struct Writer {
     pub(crate) connection: Connection,
     vfs: Arc<Vfs>,
@@ -61,8 +74,12 @@ pub(crate) struct Writer {
     page_bytes: u64,
     /// Stack for the SQL in the schema that a statement can draw in.
     pub(crate) nested_bytes: usize,
-    /// Size of the database.
-    pub(crate) bytes: u64,
+    /// Always [`LIMITS`], except in tests that have to reach them often.
+    limits: Limits,
+    /// Size of the database after the last `COMMIT`.
+    bytes: u64,
+    /// `true` if `COMMIT` cuts the free pages off, as in an imported file with `auto_vacuum`.
+    shrinks_at_commit: bool,
     wal: Arc<PathBuf>,
     /// Length of that file after the last attempt to empty it.
     wal_left: u64,
@@ -78,6 +95,7 @@ impl Writer {
         wal.push("-wal");
         let mut this = Self {
             page_bytes: connection.own("PRAGMA page_size")?.unsigned_abs(),
+            shrinks_at_commit: connection.own("PRAGMA auto_vacuum")? == 1,
             connection,
             vfs: Arc::clone(vfs),
             state,
@@ -86,6 +104,7 @@ impl Writer {
             changes,
             sources,
             nested_bytes: 0,
+            limits: LIMITS,
             bytes: 0,
             wal: Arc::new(wal.into()),
             wal_left: 0,
@@ -117,16 +136,48 @@ impl Writer {
         replace().map_err(SqlError::into_host)
     }
 
-    /// Puts the second rules in force.
-    pub(crate) fn switch(&mut self) -> Result<(), SqlError> {
-        self.state.rules = Rules::Second;
+    /// Puts later rules in force.
+    pub(crate) fn switch(&mut self, rules: Rules) -> Result<(), SqlError> {
         // Until the new connection has looked at the schema.
-        self.state.keeps_replaced_dates = true;
+        self.state.keeps_replaced_dates |= self.state.rules == Rules::First;
+        self.state.rules = rules;
+        if rules >= Rules::Third {
+            self.state.bytes_before_commit = None;
+        }
         with_stack_for(self.nested_bytes, || self.reconnect())
     }
 
     fn measure(&self) -> Result<u64, SqlError> {
         Ok(self.connection.own("PRAGMA page_count")?.unsigned_abs() * self.page_bytes)
+    }
+
+    /// Returns the size of the database on which the limits of a command depend.
+    pub(crate) fn counted_bytes(&self) -> u64 {
+        self.state.bytes_before_commit.unwrap_or(self.bytes)
+    }
+
+    /// Raises the limits up to the next commit, if a snapshot lacks the size that they depend on.
+    ///
+    /// The copy that has acknowledged the next command knew that size, so the command has to
+    /// succeed again. Some limit has to stay, because the command may also be an endless one.
+    pub(crate) fn allow_for_forgotten_size(&mut self) {
+        if self.shrinks_at_commit && self.state.rules < Rules::Third {
+            let assumed = self.bytes + FORGOTTEN_BYTES;
+            self.state.bytes_before_commit.get_or_insert(assumed);
+        }
+    }
+
+    /// Notes the size after a commit, and the size just before it if the rules count that.
+    fn on_commit(&mut self, bytes_before: u64) -> Result<(), SqlError> {
+        self.bytes = bytes_before;
+        if self.shrinks_at_commit {
+            // The command is committed, so no error may say that it has changed nothing.
+            self.bytes = self.measure().map_err(SqlError::into_host)?;
+            if self.state.rules < Rules::Third {
+                self.state.bytes_before_commit = Some(bytes_before);
+            }
+        }
+        Ok(())
     }
 
     /// Applies a command. After [`SqlError::Host`], the database must not be used any more.
@@ -193,7 +244,7 @@ impl Writer {
                         finding == "ok" || finding.starts_with("wrong # of entries in index")
                     }
                     // Findings on pages begin so. Statements can cause the others.
-                    Rules::Second => !finding.starts_with("*** in database"),
+                    Rules::Second | Rules::Third => !finding.starts_with("*** in database"),
                 };
                 Ok(())
             });
@@ -201,7 +252,7 @@ impl Writer {
             Rules::First => is_sound && checked.is_ok(),
             // The check also fails if a generated column does. Its findings still count, because
             // damage from the time of 0.1.3 has good checksums.
-            Rules::Second => is_sound && !self.vfs.is_damaged(),
+            Rules::Second | Rules::Third => is_sound && !self.vfs.is_damaged(),
         }
     }
 
@@ -235,7 +286,7 @@ impl Writer {
         self.connection.guard.notes().is_spent = true;
         self.has_new_schema = true;
         self.connection.own("VACUUM")?;
-        self.bytes = self.measure().map_err(SqlError::into_host)?;
+        self.on_commit(self.measure().map_err(SqlError::into_host)?)?;
         let mut changes = lock(&self.changes);
         changes.begin(self.state.digest);
         changes.add(b"VACUUM");
@@ -259,7 +310,7 @@ impl Writer {
 
     /// Lets the temporary tables of a migration grow as much as the database may.
     pub(crate) fn limit_temporary_tables(&self) -> Result<(), SqlError> {
-        let pages = (self.bytes + GROWTH_MAX) / 4096;
+        let pages = (self.counted_bytes() + self.limits.growth) / 4096;
         self.connection.own("PRAGMA temp.page_size = 4096")?;
         self.connection
             .own(&format!("PRAGMA temp.max_page_count = {pages}"))
@@ -273,7 +324,7 @@ impl Writer {
         work: impl FnOnce(&Self) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
         let has_first_rules = self.state.rules == Rules::First;
-        let mut bytes_max = self.bytes + GROWTH_MAX + extra;
+        let mut bytes_max = self.counted_bytes() + self.limits.growth + extra;
         if !has_first_rules {
             bytes_max = self.limit_pages(bytes_max)?;
         }
@@ -285,7 +336,7 @@ impl Writer {
             first_length: None,
         });
         connection.guard.notes().budget = Some(Budget::Write {
-            steps: STEPS_MAX + extra,
+            steps: self.limits.steps + extra,
             wal,
         });
         connection.forget_last_insert();
@@ -314,7 +365,7 @@ impl Writer {
             self.nested_bytes = schema::stack_bytes(&self.connection)?;
         }
         let (result, bytes) = outcome?;
-        self.bytes = bytes;
+        self.on_commit(bytes)?;
         self.state.digest = lock(&self.changes).digest;
         Ok(result)
     }
@@ -456,7 +507,7 @@ impl Writer {
         // Otherwise, replacing a table by a new one would delete all rows that refer to it.
         self.set("foreign_keys", false)?;
         self.connection.guard.notes().changes_schema = true;
-        let outcome = self.commit(self.bytes, |this| {
+        let outcome = self.commit(self.counted_bytes(), |this| {
             this.run_script(script)?;
             this.set("user_version", number)
         });
