@@ -11,7 +11,7 @@ use rusqlite::{OpenFlags, StatementStatus};
 use crate::error::clear_system_error;
 use crate::guard::{Guard, Phase, STEPS_PER_LOOK};
 use crate::vfs::Vfs;
-use crate::{Output, SqlError, Statement, Value, rules};
+use crate::{Output, SqlError, Statement, Value, memory, rules};
 
 /// Largest text, blob or row, in bytes.
 pub(crate) const VALUE_BYTES_MAX: i32 = 16 << 20;
@@ -19,29 +19,6 @@ pub(crate) const VALUE_BYTES_MAX: i32 = 16 << 20;
 const VALUE_OVERHEAD: usize = 16;
 /// Number of compiled statements that a connection keeps.
 const CACHED_MAX: usize = 64;
-
-/// Returns the stack that SQLite may need to compile this SQL, in bytes.
-///
-/// A single sign can add a level to an expression. To count all bytes that high would let ordinary
-/// commands allocate a stack. Unoptimised, a level takes up to 770 bytes, also for `NOT` or `OR`.
-pub(crate) fn stack_of(sql: &str) -> usize {
-    let is_sign = |byte: &u8| {
-        matches!(
-            byte,
-            b'%' | b'&' | b'(' | b'*' | b'+' | b'-' | b'/' | b'<'..=b'?' | b'|' | b'~'
-        )
-    };
-    208 * sql.len() + 688 * sql.bytes().filter(is_sign).count()
-}
-
-/// Does `work` with enough stack for SQL that [needs](stack_of) this many bytes.
-///
-/// SQLite compiles nested queries, views, triggers and generated columns by recursion without a
-/// limit. An overflow would end all hosts of the log, and again at each start.
-pub(crate) fn with_stack_for<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
-    let stack = (1 << 20) + bytes;
-    stacker::maybe_grow(stack, stack, work)
-}
 
 /// Size that the results of a call may have, and still have, in bytes.
 pub(crate) struct Room {
@@ -79,6 +56,7 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) fn open(vfs: &Arc<Vfs>, may_create: bool) -> rusqlite::Result<Self> {
+        memory::watch();
         let mut flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         flags.set(OpenFlags::SQLITE_OPEN_CREATE, may_create);
         #[allow(unsafe_code, reason = "SQLite does not own the VFS")]

@@ -75,6 +75,8 @@ impl Changes {
             .map_err(SqlError::of)
         {
             Err(failure @ SqlError::Host(_)) => Err(failure),
+            // SQLite has rolled back. Each further statement would be committed by itself.
+            Err(failure) if connection.raw.is_autocommit() => Err(failure),
             // The table may be dropped, or a generated column may fail. That is so on all copies.
             _ => Ok(()),
         }

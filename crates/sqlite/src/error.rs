@@ -6,6 +6,8 @@ use quorate::ClientError;
 use rusqlite::ffi;
 use serde::{Deserialize, Serialize};
 
+use crate::memory;
+
 /// Error of a call to a [`Database`](crate::Database).
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -91,6 +93,9 @@ impl Error {
 /// Reason for which a database that contradicts itself has failed.
 pub(crate) const MALFORMED: &str = "its file or one of its indexes is damaged";
 
+/// Start of SQLite's message if it cannot read a table, an index, a view or a trigger.
+pub(crate) const MALFORMED_SCHEMA: &str = "malformed database schema";
+
 /// SQLite has one code for this, for a database at its largest size, and for a full disk.
 pub(crate) const USED_UP: &str =
     "a table with `AUTOINCREMENT` has used up its row ids: lower its `seq` in `sqlite_sequence`";
@@ -106,9 +111,11 @@ pub(crate) fn on_failed_write() {
     HAS_FAILED_WRITE.set(true);
 }
 
-/// Forgets the writes that have failed on this thread. Call it only while no error is pending.
+/// Forgets the writes and allocations that have failed on this thread. Call it only while no error
+/// is pending.
 pub(crate) fn clear_system_error() {
     HAS_FAILED_WRITE.set(false);
+    memory::forget_failures();
 }
 
 impl SqlError {
@@ -179,6 +186,7 @@ impl SqlError {
         match code.extended_code & 0xff {
             ffi::SQLITE_CONSTRAINT => Self::Constraint(text),
             ffi::SQLITE_TOOBIG => Self::Limit(text),
+            ffi::SQLITE_NOMEM if memory::is_limit() => Self::Limit("string or blob too big".into()),
             ffi::SQLITE_FULL if !HAS_FAILED_WRITE.get() => Self::Limit(USED_UP.into()),
             // A statement can cause this, for example by deleting text that FTS5 has not indexed.
             _ if code.extended_code == ffi::SQLITE_CORRUPT_VTAB => Self::Invalid(format!(

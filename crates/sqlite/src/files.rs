@@ -9,7 +9,6 @@ use rusqlite::{Connection, OpenFlags, OptionalExtension};
 use tempfile::{NamedTempFile, TempDir};
 
 use crate::checksums::DatabaseChecksums;
-use crate::connection::with_stack_for;
 use crate::digest::quoted;
 use crate::machine::DATABASE;
 use crate::rules::Rules;
@@ -81,10 +80,10 @@ fn import_file(
         ..State::default()
     };
     let mut machine = Sqlite::in_folder(folder.path(), state, DatabaseChecksums::of_file(&copy)?)?;
-    with_stack_for(machine.writer.nested_bytes, || {
-        adopt(&mut machine.writer, migrations)
-    })
-    .map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
+    let stack = machine.writer.schema_stack;
+    stack
+        .run(|| adopt(&mut machine.writer, migrations))
+        .map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
     Cluster::backup_machine(&machine, kind, backup).map_err(io::Error::other)
 }
 

@@ -199,7 +199,7 @@ impl ClusterMachine for Sqlite {
         }
         self.readers
             .view()?
-            .answer(&query, self.writer.nested_bytes)
+            .answer(&query, self.writer.schema_stack)
     }
 
     fn reports_damage(answer: &Self::Answer) -> bool {
@@ -211,8 +211,8 @@ impl ClusterMachine for Sqlite {
             return None;
         }
         let view = self.readers.view();
-        let nested_bytes = self.writer.nested_bytes;
-        Some(Box::new(move |query| view?.answer(&query, nested_bytes)))
+        let schema_stack = self.writer.schema_stack;
+        Some(Box::new(move |query| view?.answer(&query, schema_stack)))
     }
 }
 

@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 
 use rusqlite::config::DbConfig;
 
-use crate::connection::{Connection, Room, stack_of, with_stack_for};
+use crate::connection::{Connection, Room};
 use crate::guard::{Budget, QUERY_TIME_MAX, lock};
 use crate::rules::Rules;
+use crate::stack::Stack;
 use crate::vfs::Vfs;
 use crate::{Output, SqlError, Statement, math, rules};
 
@@ -105,8 +106,8 @@ pub(crate) struct View {
 }
 
 impl View {
-    pub(crate) fn answer(self, query: &Statement, nested_bytes: usize) -> Result<Output, SqlError> {
-        with_stack_for(nested_bytes + stack_of(&query.sql), || self.run(query))
+    pub(crate) fn answer(self, query: &Statement, schema_stack: Stack) -> Result<Output, SqlError> {
+        (schema_stack + Stack::of(&query.sql)).run(|| self.run(query))
     }
 
     fn run(self, query: &Statement) -> Result<Output, SqlError> {
@@ -146,7 +147,7 @@ async fn connections_are_kept_while_they_are_used() -> Result<(), Box<dyn std::e
     for (pause, kept) in [(3, 1), (3, 1), (3, 1), (9, 0), (3, 1), (9, 0)] {
         readers
             .view()?
-            .answer(&Statement::new("SELECT 1", Vec::new()), 0)?;
+            .answer(&Statement::new("SELECT 1", Vec::new()), Stack::default())?;
         tokio::time::sleep(Duration::from_secs(pause)).await;
         assert_eq!(lock(&readers.idle).connections.len(), kept);
     }

@@ -1,8 +1,9 @@
 //! Facts of the schema that the writer needs, from the second rules on.
 
 use crate::SqlError;
-use crate::connection::{Connection, stack_of};
-use crate::tokens::{arguments_of, calls_without_arguments, starts_like, tokens};
+use crate::connection::Connection;
+use crate::stack::Stack;
+use crate::tokens::{arguments_of, calls_without_arguments, mentions, starts_like, tokens};
 
 /// Functions that take `'now'` and `'localtime'`.
 pub(crate) const DATE_FUNCTIONS: [&str; 7] = [
@@ -72,17 +73,19 @@ impl Schema {
 }
 
 /// Returns the stack for the SQL in the schema that a statement can draw in.
-pub(crate) fn stack_bytes(connection: &Connection) -> Result<usize, SqlError> {
+pub(crate) fn stack(connection: &Connection) -> Result<Stack, SqlError> {
     /// The action of a foreign key is compiled as a short trigger.
-    const OF_TABLE: usize = 4096;
-    const OF_GENERATED_COLUMN: usize = 2048;
-    let objects = connection.texts("SELECT type, sql FROM sqlite_schema WHERE type != 'index'")?;
+    const OF_TABLE: Stack = Stack::of_bytes(4096);
+    const OF_GENERATED_COLUMN: Stack = Stack::of_bytes(2048);
+    let objects = connection.texts("SELECT type, sql FROM sqlite_schema")?;
     let stacks = objects.iter().map(|[kind, sql]| {
-        if kind != "table" || starts_like(sql, "CREATE VIRTUAL") {
-            return stack_of(sql);
+        if kind == "index" {
+            return Stack::of_patterns(sql);
+        } else if kind != "table" || starts_like(sql, "CREATE VIRTUAL") {
+            return Stack::of(sql);
         }
-        let generated = arguments_of(sql, &["as"]).map(|sql| OF_GENERATED_COLUMN + stack_of(sql));
-        OF_TABLE + generated.sum::<usize>()
+        let generated = arguments_of(sql, &["as"]).map(|sql| OF_GENERATED_COLUMN + Stack::of(sql));
+        OF_TABLE + Stack::of_patterns(sql) + generated.sum()
     });
     Ok(stacks.sum())
 }
@@ -94,11 +97,8 @@ pub(crate) fn module_of(sql: &str) -> String {
 }
 
 pub(crate) fn calls_changes(sql: &str) -> bool {
-    // Each command comes here, and this search is quicker than that for tokens.
-    sql.as_bytes()
-        .windows(7)
-        .any(|word| word.eq_ignore_ascii_case(b"changes"))
-        && calls_without_arguments(sql, &["changes"])
+    // Each command comes here.
+    mentions(sql, "changes") && calls_without_arguments(sql, &["changes"])
 }
 
 /// Returns `true` if a `CHECK` of some table asks a date function for the present time.

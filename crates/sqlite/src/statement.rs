@@ -4,8 +4,8 @@ use bytes::Bytes;
 use serde::ser::{Error, SerializeStruct};
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::connection::stack_of;
 use crate::rules::Rules;
+use crate::stack::Stack;
 use crate::tokens::tokens;
 use crate::{Output, SqlError, Value, parameters};
 
@@ -252,18 +252,20 @@ impl Command {
             .into()
     }
 
-    /// Returns the stack that all its SQL may need, in bytes.
-    pub(crate) fn stack_bytes(&self) -> usize {
+    /// Returns the stack that all its SQL may need.
+    pub(crate) fn stack(&self) -> Stack {
         match self {
             Self::Transaction(statements) | Self::Since(_, Work::Transaction(statements, _)) => {
                 statements
                     .iter()
-                    .map(|statement| stack_of(&statement.sql))
+                    .map(|statement| Stack::of(&statement.sql))
                     .sum()
             }
-            Self::Migration { script, .. } => stack_of(script),
-            Self::Since(_, Work::Migration { script, .. }) => script.as_deref().map_or(0, stack_of),
-            Self::Since(_, Work::Vacuum) => 0,
+            Self::Migration { script, .. } => Stack::of(script),
+            Self::Since(_, Work::Migration { script, .. }) => {
+                script.as_deref().map(Stack::of).unwrap_or_default()
+            }
+            Self::Since(_, Work::Vacuum) => Stack::default(),
         }
     }
 

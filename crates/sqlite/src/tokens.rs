@@ -86,6 +86,13 @@ pub(crate) fn tokens(sql: &str) -> impl Iterator<Item = Token<'_>> {
     })
 }
 
+/// Returns `true` if `sql` has these letters anywhere. That is quicker than a search for tokens.
+pub(crate) fn mentions(sql: &str, word: &str) -> bool {
+    sql.as_bytes()
+        .windows(word.len())
+        .any(|letters| letters.eq_ignore_ascii_case(word.as_bytes()))
+}
+
 /// Returns `true` if `sql` begins with the tokens of `pattern`.
 pub(crate) fn starts_like(sql: &str, pattern: &str) -> bool {
     let mut own = tokens(sql);

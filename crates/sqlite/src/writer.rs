@@ -16,13 +16,14 @@ use rusqlite::fallible_iterator::FallibleIterator;
 use rusqlite::limits::Limit;
 use rusqlite::{Batch, OptionalExtension};
 
-use crate::connection::{Connection, Room, VALUE_BYTES_MAX, with_stack_for};
+use crate::connection::{Connection, Room, VALUE_BYTES_MAX};
 use crate::digest::{Changes, quoted};
-use crate::error::{MALFORMED, clear_system_error};
+use crate::error::{MALFORMED, MALFORMED_SCHEMA, clear_system_error};
 use crate::functions::{self, Sources};
 use crate::guard::{Budget, Phase, WalLimit, lock, too_much_work};
 use crate::rules::Rules;
 use crate::schema::{self, Schema};
+use crate::stack::Stack;
 use crate::state::State;
 use crate::statement::{Command, Requirements, Work};
 use crate::vfs::Vfs;
@@ -73,7 +74,7 @@ pub(crate) struct Writer {
     sources: Arc<Mutex<Sources>>,
     page_bytes: u64,
     /// Stack for the SQL in the schema that a statement can draw in.
-    pub(crate) nested_bytes: usize,
+    pub(crate) schema_stack: Stack,
     /// Always [`LIMITS`], except in tests that have to reach them often.
     limits: Limits,
     /// Size of the database after the last `COMMIT`.
@@ -103,7 +104,7 @@ impl Writer {
             pages_max: None,
             changes,
             sources,
-            nested_bytes: 0,
+            schema_stack: Stack::default(),
             limits: LIMITS,
             bytes: 0,
             wal: Arc::new(wal.into()),
@@ -111,7 +112,7 @@ impl Writer {
             commands: 0,
         };
         this.bytes = this.measure()?;
-        this.nested_bytes = schema::stack_bytes(&this.connection)?;
+        this.schema_stack = schema::stack(&this.connection)?;
         if this.state.keeps_replaced_dates {
             // A copy may have stored this state before it could look at the schema.
             this.reconnect()?;
@@ -129,7 +130,7 @@ impl Writer {
                 return self.reconnect();
             }
             self.pages_max = None;
-            self.nested_bytes = schema::stack_bytes(&self.connection)?;
+            self.schema_stack = schema::stack(&self.connection)?;
             Ok(())
         };
         // The command may be committed, so no error may say that it has changed nothing.
@@ -144,7 +145,7 @@ impl Writer {
         if rules >= Rules::Third {
             self.state.bytes_before_commit = None;
         }
-        with_stack_for(self.nested_bytes, || self.reconnect())
+        self.schema_stack.run(|| self.reconnect())
     }
 
     fn measure(&self) -> Result<u64, SqlError> {
@@ -189,7 +190,7 @@ impl Writer {
         *lock(&self.sources) = Sources::of(at);
         clear_system_error();
         self.limit_wal()?;
-        with_stack_for(self.nested_bytes + command.stack_bytes(), || {
+        (self.schema_stack + command.stack()).run(|| {
             let outcome = self.dispatch(command);
             if self.state.rules == Rules::First || matches!(outcome, Err(SqlError::Host(_))) {
                 return outcome;
@@ -227,8 +228,18 @@ impl Writer {
             Err(SqlError::Host(why)) if why == MALFORMED && self.has_sound_pages() => Err(
                 SqlError::Invalid("an index does not fit its table: run `REINDEX`".into()),
             ),
+            // SQLite could not read back what the statement has put there, which is rolled back.
+            Err(SqlError::Host(why))
+                if why.starts_with(MALFORMED_SCHEMA) && self.has_sound_schema() =>
+            {
+                Err(SqlError::Invalid(why))
+            }
             outcome => outcome,
         }
+    }
+
+    fn has_sound_schema(&mut self) -> bool {
+        self.connection.raw.is_autocommit() && self.reconnect().is_ok()
     }
 
     /// Reads the whole file. Returns `true` if nothing is wrong but the entries of indexes.
@@ -362,7 +373,7 @@ impl Writer {
             // The order of triggers and indexes, and the statistics, are then those of a new connection.
             connection.raw.flush_prepared_statement_cache();
             self.set("writable_schema", "RESET")?;
-            self.nested_bytes = schema::stack_bytes(&self.connection)?;
+            self.schema_stack = schema::stack(&self.connection)?;
         }
         let (result, bytes) = outcome?;
         self.on_commit(bytes)?;

@@ -1,10 +1,11 @@
 //! Two machines that get the same commands, of which one is restored from a snapshot before each.
 
+use std::io;
 use std::path::Path;
 
 use quorate::{
-    ApplyContext, ClusterMachine, DiskMachine, LogContext, Position, SnapshotSource, StateMachine,
-    Timestamp,
+    ApplyContext, Cluster, ClusterMachine, DiskMachine, LogContext, Position, SnapshotSource,
+    StateMachine, Timestamp,
 };
 use quorate_sqlite::{Output, SqlError, Sqlite, Statement, Value};
 use serde::de::DeserializeOwned;
@@ -60,17 +61,39 @@ impl Copies {
         this
     }
 
-    /// Does the same under the second rules.
+    /// Does the same under the latest rules.
     pub(crate) fn switched(schema: &str) -> Self {
+        Self::switched_to(Sqlite::LATEST_VERSION, schema)
+    }
+
+    pub(crate) fn switched_to(version: u16, schema: &str) -> Self {
         let folder = TempDir::new().unwrap();
         let mut this = Self {
             running: open(folder.path()),
             folder,
             position: 0,
         };
-        this.running.apply_switch(at(0), 2);
+        this.running.apply_switch(at(0), version);
         this.migrate(1, schema).unwrap();
         this
+    }
+
+    /// Imports the file that plain SQLite makes of `script`, and switches it to the latest rules.
+    pub(crate) fn imported(script: &str) -> io::Result<Self> {
+        let [files, folder] = [(); 2].map(|()| TempDir::new().unwrap());
+        let [file, backup] = ["file", "backup"].map(|name| files.path().join(name));
+        let plain = rusqlite::Connection::open(&file).unwrap();
+        plain.execute_batch(script).unwrap();
+        quorate_sqlite::import(&file, "sqlite", &backup)?;
+        let mut running = Cluster::read_backup(&backup, "sqlite", |chunks| {
+            Sqlite::load(&LogContext::new("test"), folder.path(), chunks)
+        })?;
+        running.apply_switch(at(0), Sqlite::LATEST_VERSION);
+        Ok(Self {
+            running,
+            folder,
+            position: 0,
+        })
     }
 
     /// Applies a command, and checks that both machines give the same reply and digest.

@@ -10,6 +10,7 @@ mod copies;
 mod damage;
 mod hosts;
 mod large;
+mod limits;
 mod migrations;
 mod random;
 mod second_rules;
