@@ -92,6 +92,10 @@ impl Readers {
     fn open(&self) -> rusqlite::Result<Connection> {
         let connection = Connection::open(&self.vfs, false)?;
         connection.raw.pragma_update(None, "query_only", true)?;
+        // A query may outlast its machine, which has saved the checksums of the files by then.
+        connection
+            .raw
+            .set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
         // No query is stored, so it needs no former rules.
         connection.guard.notes().rules = Rules::LATEST;
         math::define(&connection.raw)?;

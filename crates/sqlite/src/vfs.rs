@@ -151,10 +151,26 @@ impl Vfs {
         path.ends_with(database).then_some(checksums)
     }
 
-    /// Returns a new path, with the two zeros at its end that SQLite expects.
-    fn temporary_path(&self) -> Vec<u8> {
-        let suffix = format!("-temporary-{}\0\0", unique_number());
-        [self.file.as_os_str().as_encoded_bytes(), suffix.as_bytes()].concat()
+    /// Returns a new path. `None` if there is no memory for it.
+    fn temporary_path(&self) -> Option<FileName> {
+        let suffix = format!("-temporary-{}\0", unique_number());
+        let path = [self.file.as_os_str().as_encoded_bytes(), suffix.as_bytes()].concat();
+        let none = c"".as_ptr();
+        // SAFETY: The three strings end with a zero, and SQLite copies them.
+        let name = unsafe {
+            ffi::sqlite3_create_filename(path.as_ptr().cast(), none, none, 0, ptr::null_mut())
+        };
+        (!name.is_null()).then(|| FileName(name))
+    }
+}
+
+/// Path in the form that a VFS takes. SQLite reads bytes before and behind the string.
+struct FileName(ffi::sqlite3_filename);
+
+impl Drop for FileName {
+    fn drop(&mut self) {
+        // SAFETY: It comes from `sqlite3_create_filename`, and its file is closed.
+        unsafe { ffi::sqlite3_free_filename(self.0) }
     }
 }
 
@@ -175,7 +191,7 @@ struct OpenFile<'a> {
     /// Used if there are no shared ones. Such a file begins empty, and has only this handle.
     private: Checksums,
     /// The base file points to it.
-    _temporary_path: Option<Vec<u8>>,
+    _temporary_path: Option<FileName>,
 }
 
 /// Calls a method of a file of the base VFS.
@@ -236,12 +252,15 @@ unsafe extern "C" fn open(
     // and does not move. `path` is null or a string that lasts until the file is closed.
     unsafe {
         let vfs = &*vfs.cast::<Vfs>();
-        let temporary = path.is_null().then(|| vfs.temporary_path());
-        let path = temporary.as_ref().map_or(path, |own| own.as_ptr().cast());
         let base = file.byte_add(size_of::<OpenFile>());
         // SQLite closes a file that has methods, even if opening it has failed.
         (*file).pMethods = ptr::null();
         (*base).pMethods = ptr::null();
+        let temporary = path.is_null().then(|| vfs.temporary_path()).flatten();
+        let path = temporary.as_ref().map_or(path, |own| own.0);
+        if path.is_null() {
+            return ffi::SQLITE_CANTOPEN;
+        }
         let open = (*vfs.base).xOpen.expect("SQLite's own VFS has it");
         let code = open(vfs.base, path, base, flags, flags_out);
         if !(*base).pMethods.is_null() {

@@ -214,3 +214,14 @@ fn temporary_files_are_in_the_folder_of_the_database() {
     assert!(has_changed(), "by the journal of a statement");
     assert!(query(&machine, sorted) == Ok(before));
 }
+
+#[test]
+fn a_query_that_outlasts_a_clean_stop_changes_no_file() {
+    let folder = TempDir::new().unwrap();
+    let machine = filled(folder.path(), 20);
+    let count = Statement::new("SELECT count(body) FROM t", Vec::new());
+    let view = machine.view_for(&count).unwrap();
+    machine.close().unwrap();
+    let before = view(count.clone()).unwrap();
+    assert_eq!(open(folder.path()).answer_query(count), Ok(before));
+}
