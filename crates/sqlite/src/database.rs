@@ -6,7 +6,7 @@ use quorate::{Applied, Client, ReadLevel, ReadOptions};
 use serde::de::DeserializeOwned;
 
 use crate::rules::Rules;
-use crate::state::{STATE_QUERY, State, VERSION_QUERY, hash_migration};
+use crate::state::{STATE_QUERY, State, VERSION_QUERY};
 use crate::statement::{Command, Work};
 use crate::{Error, Output, RowsWatch, SqlError, Sqlite, Statement, Value};
 
@@ -130,11 +130,47 @@ impl Database {
     /// # Errors
     /// As [`Self::execute`]. The migrations before the one that has failed stay applied.
     /// [`SqlError::Refused`] if the list differs from what was applied. A list that only lacks the
-    /// latest migrations succeeds, because an older program has such a list.
+    /// latest migrations succeeds, because an older program has such a list. If the database is
+    /// in use, the last migration is also refused if it would let each write of some kind fail.
     ///
     /// # Cancel safety
     /// A cancelled call may still apply the migration that it has sent. It is safe to repeat.
     pub async fn migrate(&self, migrations: &[&str]) -> Result<(), Error> {
+        self.migrate_corrected(migrations, &[]).await
+    }
+
+    /// [Migrates](Self::migrate) with a list in which some migrations have been corrected, for
+    /// example because they have failed on the data of some databases.
+    ///
+    /// `former` has the number of each such migration, from 1, and its former text. A database that
+    /// has applied that text skips the corrected one. So both texts have to give the same schema,
+    /// or a later migration has to even out the difference.
+    ///
+    /// ```no_run
+    /// # async fn run(shop: quorate_sqlite::Database) -> Result<(), quorate_sqlite::Error> {
+    /// let table = "CREATE TABLE users (email TEXT)";
+    /// let index = "CREATE UNIQUE INDEX one_each ON users (email)";
+    /// let clean = "DELETE FROM users WHERE rowid NOT IN (SELECT min(rowid) FROM users GROUP BY email)";
+    /// shop.migrate_corrected(&[table, &format!("{clean}; {index}")], &[(2, index)]).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Self::migrate`]. [`SqlError::Invalid`] if the list has no migration with such a number.
+    ///
+    /// # Cancel safety
+    /// As [`Self::migrate`].
+    pub async fn migrate_corrected(
+        &self,
+        migrations: &[&str],
+        former: &[(usize, &str)],
+    ) -> Result<(), Error> {
+        let numbers = 1..=migrations.len();
+        if let Some((number, _)) = former.iter().find(|(number, _)| !numbers.contains(number)) {
+            let why = format!("the list has no migration {number} to correct: count from 1");
+            return Err(SqlError::Invalid(why).into());
+        }
         let mut state = self.state().await?;
         while state.is_none() {
             let applied = self.applied().await?;
@@ -146,15 +182,41 @@ impl Database {
             let (number, script) = ((applied as u64 + 1).cast_signed(), (*script).to_owned());
             self.send(Command::Migration { number, script }).await?;
         }
-        let Some(state) = state else { return Ok(()) };
-        let hashes: Vec<_> = migrations.iter().copied().map(hash_migration).collect();
-        if state.migrations.starts_with(&hashes) && !state.has_foreign_version {
+        let Some(mut state) = state else {
+            return Ok(());
+        };
+        loop {
+            let hashes = state.hashes_of(migrations, former);
+            let outcome = self.apply_missing(&state, migrations, &hashes).await;
+            if !matches!(outcome, Err(Error::Sql(SqlError::Refused(_)))) {
+                return outcome;
+            }
+            // An older program may just have applied a former text.
+            state = self.state().await?.unwrap_or_default();
+            if state.hashes_of(migrations, former) == hashes {
+                return outcome;
+            }
+        }
+    }
+
+    /// Lets the database compare the `hashes` of the `migrations`, and run those that it lacks.
+    async fn apply_missing(
+        &self,
+        state: &State,
+        migrations: &[&str],
+        hashes: &[u64],
+    ) -> Result<(), Error> {
+        if state.migrations.starts_with(hashes) && !state.has_foreign_version {
             return Ok(());
         }
         let step = |index: usize| {
             let earlier = hashes[..index].to_vec();
-            let script = migrations.get(index).map(|script| (*script).to_owned());
-            Command::Since(Rules::Second, Work::Migration { earlier, script })
+            match migrations.get(index).map(|script| (*script).to_owned()) {
+                Some(script) if index + 1 == migrations.len() && state.rules >= Rules::Third => {
+                    Command::Since(Rules::Third, Work::LastMigration { earlier, script })
+                }
+                script => Command::Since(Rules::Second, Work::Migration { earlier, script }),
+            }
         };
         let applied = self.applied().await?;
         if applied >= migrations.len() {

@@ -74,6 +74,9 @@ fn import_file(
         &source.map_err(io::Error::other)?,
         &mut Connection::open(&copy).map_err(io::Error::other)?,
     )?;
+    let invalid = |why| io::Error::new(io::ErrorKind::InvalidData, why);
+    let findings = Connection::open(&copy).and_then(|plain| portability::oversized_rows(&plain));
+    refuse_any(findings.map_err(|why| invalid(why.into()))?).map_err(invalid)?;
     // Hosts of 0.1.4 can restore this, and later ones switch it.
     let state = State {
         rules: Rules::Second,
@@ -83,12 +86,19 @@ fn import_file(
     let stack = machine.writer.schema_stack;
     stack
         .run(|| adopt(&mut machine.writer, migrations))
-        .map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
+        .map_err(invalid)?;
     Cluster::backup_machine(&machine, kind, backup).map_err(io::Error::other)
 }
 
 pub(crate) fn folder_of(file: &Path) -> &Path {
     file.parent().unwrap_or(file)
+}
+
+fn refuse_any(findings: Vec<String>) -> Result<(), Box<dyn Error + Send + Sync>> {
+    if findings.is_empty() {
+        return Ok(());
+    }
+    Err(format!("change these before the import: {}", findings.join("; ")).into())
 }
 
 /// Checks an imported database, and sets the state with which its log begins.
@@ -104,10 +114,7 @@ fn adopt(
         writer.set("user_version", i32::try_from(migrations.len())?)?;
         writer.state.migrations = migrations.iter().copied().map(hash_migration).collect();
     }
-    let findings = portability::findings(&writer.connection)?;
-    if !findings.is_empty() {
-        return Err(format!("change these before the import: {}", findings.join("; ")).into());
-    }
+    refuse_any(portability::findings(&writer.connection)?)?;
     check(writer)?;
     if writer.connection.own("PRAGMA user_version")? > 0 {
         writer.state.has_foreign_version = migrations.is_none();

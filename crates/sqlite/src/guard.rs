@@ -84,6 +84,8 @@ pub(crate) struct Notes {
     pub(crate) is_spent: bool,
     /// Within a migration of the second rules: the tables that it has changed, in lower case.
     pub(crate) migrated_tables: Option<BTreeSet<String>>,
+    /// While a write is compiled as a trial: the tables that it reads, in lower case.
+    pub(crate) read_tables: Option<BTreeSet<String>>,
 }
 
 impl Notes {
@@ -110,6 +112,11 @@ impl Notes {
             | AuthAction::DropTable { table_name }
             | AuthAction::DropIndex { table_name, .. } => {
                 if let Some(tables) = &mut self.migrated_tables {
+                    tables.insert(table_name.to_ascii_lowercase());
+                }
+            }
+            AuthAction::Read { table_name, .. } => {
+                if let Some(tables) = &mut self.read_tables {
                     tables.insert(table_name.to_ascii_lowercase());
                 }
             }

@@ -1,4 +1,4 @@
-//! Migrations under the second rules, which take scripts as tools and `.dump` write them.
+//! Migrations from the second rules on, which take scripts as tools and `.dump` write them.
 
 use std::collections::BTreeSet;
 
@@ -8,15 +8,53 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::connection::Room;
 use crate::digest::quoted;
 use crate::guard::lock;
+use crate::rules::Rules;
 use crate::schema::module_of;
-use crate::state::hash_migration;
+use crate::state::{hash_migration, hash_plain_text};
 use crate::tokens::{Token, starts_like, statements, tokens};
 use crate::writer::{RESULT_BYTES_MAX, Writer};
-use crate::{SqlError, Statement, rules, virtual_tables};
+use crate::{SqlError, Statement, portability, rules, virtual_tables};
 
 /// Length of the SQL that an error quotes, in characters.
 const QUOTED_MAX: usize = 60;
 const TABLES: &str = "SELECT name FROM sqlite_schema WHERE type = 'table'";
+
+/// Pragmas that the third rules also skip. They tune one connection or the layout of its file, or
+/// give only a result, which a migration drops.
+const IDLE_PRAGMAS: [&str; 22] = [
+    "analysis_limit",
+    "auto_vacuum",
+    "busy_timeout",
+    "cache_size",
+    "cache_spill",
+    "checkpoint_fullfsync",
+    "default_cache_size",
+    "encoding",
+    "fullfsync",
+    "incremental_vacuum",
+    "integrity_check",
+    "journal_mode",
+    "journal_size_limit",
+    "locking_mode",
+    "mmap_size",
+    "page_size",
+    "shrink_memory",
+    "synchronous",
+    "temp_store",
+    "threads",
+    "wal_autocheckpoint",
+    "wal_checkpoint",
+];
+/// Start of each output of `.dump`.
+const DUMP_HEAD: &str = "PRAGMA foreign_keys=OFF; BEGIN TRANSACTION;";
+
+/// What a migration has to pass.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Checks {
+    Usual,
+    /// It also has to end its transaction, and must not make a write to a table fail.
+    Strict,
+}
 
 /// Meaning of a statement within a migration.
 enum Step {
@@ -35,7 +73,8 @@ struct DumpedTable {
 }
 
 impl Step {
-    fn of(sql: &str) -> Self {
+    /// Reads a statement of the migration with this `number`.
+    fn of(sql: &str, number: i64, rules: Rules) -> Self {
         const KINDS: [&str; 5] = ["deferred", "immediate", "exclusive", "transaction", ";"];
         let mut words = tokens(sql);
         let Some(first) = words.next() else {
@@ -46,6 +85,9 @@ impl Step {
             return match name.filter(|_| ends_pragma(words)) {
                 Some(name) if name.names(&["writable_schema"]) => Self::EndDump,
                 Some(name) if name.names(&["foreign_keys", "foreign_key_check", "optimize"]) => {
+                    Self::Skip
+                }
+                Some(name) if rules >= Rules::Third && is_idle_pragma(name, sql, number) => {
                     Self::Skip
                 }
                 _ => Self::Run,
@@ -62,6 +104,26 @@ impl Step {
         }
         DumpedTable::of(sql).map_or(Self::Run, Self::Declare)
     }
+}
+
+fn is_idle_pragma(name: Token<'_>, sql: &str, number: i64) -> bool {
+    // Programs that count their migrations in this way set the number that it gets anyway.
+    let sets_own_number = || starts_like(&sql[name.start..], &format!("user_version = {number}"));
+    name.names(&IDLE_PRAGMAS) || sets_own_number()
+}
+
+/// Refuses a script that ends within its transaction, which plain SQLite would roll back.
+fn check_is_whole(script: &str) -> Result<(), SqlError> {
+    let last = statements(script)
+        .filter_map(|(_, sql)| tokens(sql).next())
+        .filter(|word| word.names(&["begin", "commit", "end"]))
+        .last();
+    if last.is_some_and(|word| word.names(&["begin"])) {
+        return Err(SqlError::Invalid(
+            "`BEGIN` has no `COMMIT`: check that the script is not cut off".into(),
+        ));
+    }
+    Ok(())
 }
 
 /// Returns `true` if at most a value follows the name of a pragma, and not the next statement.
@@ -94,18 +156,32 @@ impl DumpedTable {
 }
 
 impl Writer {
+    /// Does [`Self::migrate_checked`] for the last migration of a list.
+    pub(crate) fn migrate_last(&mut self, earlier: &[u64], script: &str) -> Result<(), SqlError> {
+        // A list that has created databases under the second rules has to go on creating them.
+        let checks = if self.state.is_in_use {
+            Checks::Strict
+        } else {
+            Checks::Usual
+        };
+        self.migrate_checked(earlier, Some(script), checks)?;
+        self.state.is_in_use = true;
+        Ok(())
+    }
+
     /// Checks the hashes of the `earlier` migrations, and runs the one behind them if it is due.
     pub(crate) fn migrate_checked(
         &mut self,
         earlier: &[u64],
         script: Option<&str>,
+        checks: Checks,
     ) -> Result<(), SqlError> {
         let mut list = earlier.to_vec();
         list.extend(script.map(hash_migration));
         let applied = self.connection.own("PRAGMA user_version")?.unsigned_abs() as usize;
         self.state.check_migrations(&list, applied)?;
         match script {
-            Some(script) => self.migrate((list.len() as u64).cast_signed(), script)?,
+            Some(script) => self.migrate((list.len() as u64).cast_signed(), script, checks)?,
             None => list.truncate(applied),
         }
         // Of migrations that were only counted, the first list tells the hashes.
@@ -123,21 +199,35 @@ impl Writer {
 
     /// Runs the migration that is due, on a connection of its own. Its temporary tables and its
     /// settings end with that connection.
-    pub(crate) fn run_migration(&mut self, number: i64, script: &str) -> Result<(), SqlError> {
+    pub(crate) fn run_migration(
+        &mut self,
+        number: i64,
+        script: &str,
+        checks: Checks,
+    ) -> Result<(), SqlError> {
         let in_migration = |error: SqlError| error.within(&format!("migration {number}"));
         rules::check_text(script).map_err(in_migration)?;
+        let has_third_rules = self.state.rules >= Rules::Third;
+        if checks == Checks::Strict || (has_third_rules && starts_like(script, DUMP_HEAD)) {
+            check_is_whole(script).map_err(in_migration)?;
+        }
         self.reconnect()?;
         // Otherwise, replacing a table by a new one would delete all rows that refer to it.
         self.set("foreign_keys", false)?;
         self.limit_temporary_tables()?;
         self.connection.guard.notes().changes_schema = true;
-        self.connection.guard.notes().migrated_tables = Some(BTreeSet::new());
         self.commit(self.counted_bytes(), |this| {
+            let former_findings = match checks {
+                Checks::Usual => None,
+                Checks::Strict => Some(portability::failing_writes(&this.connection)?),
+            };
+            this.connection.guard.notes().migrated_tables = Some(BTreeSet::new());
             let former_tables = this.connection.texts(TABLES)?;
             let mut room = Room::new(RESULT_BYTES_MAX);
             let mut dumped = Vec::new();
             for (count, (offset, sql)) in (1..).zip(statements(script)) {
-                this.run_step(sql, &mut dumped, &mut room).map_err(|error| {
+                let step = Step::of(sql, number, this.state.rules);
+                this.run_step(step, sql, &mut dumped, &mut room).map_err(|error| {
                     let line = 1 + script[..offset].matches('\n').count();
                     let words = sql.split_ascii_whitespace().collect::<Vec<_>>().join(" ");
                     rules::explain(error).within(&format!("migration {number}, statement {count}, line {line}: {words:.QUOTED_MAX$}"))
@@ -146,22 +236,44 @@ impl Writer {
             this.declare(&mut dumped).map_err(in_migration)?;
             virtual_tables::check_references(&this.connection).map_err(in_migration)?;
             this.check_migrated_keys(&former_tables).map_err(in_migration)?;
+            if let Some(former) = former_findings {
+                this.check_writes(&former).map_err(in_migration)?;
+            }
             lock(&this.changes).read_schema(&this.connection)?;
             this.set("user_version", number)
         })?;
+        let hash = hash_migration(script);
         if self.state.migrations.len() as u64 + 1 == number.unsigned_abs() {
-            self.record_migration(hash_migration(script));
+            self.record_migration(hash);
+        }
+        let plain_hash = hash_plain_text(script);
+        if has_third_rules && plain_hash != hash {
+            self.state.plain_hashes.insert(hash, plain_hash);
         }
         Ok(())
     }
 
+    /// Refuses a schema in which a write would fail, unless it has failed so before.
+    fn check_writes(&self, former_findings: &[String]) -> Result<(), SqlError> {
+        let mut findings = portability::failing_writes(&self.connection)?;
+        findings.retain(|finding| !former_findings.contains(finding));
+        if findings.is_empty() {
+            return Ok(());
+        }
+        Err(SqlError::Refused(format!(
+            "writes would fail after it, so change these: {}",
+            findings.join("; ")
+        )))
+    }
+
     fn run_step(
         &self,
+        step: Step,
         sql: &str,
         dumped: &mut Vec<DumpedTable>,
         room: &mut Room,
     ) -> Result<(), SqlError> {
-        match Step::of(sql) {
+        match step {
             Step::Skip => {}
             Step::Declare(table) => {
                 rules::check_module(&module_of(&table.sql))?;

@@ -1,13 +1,17 @@
-//! Finds what would fail in an imported database, although plain SQLite runs it.
+//! Finds what would fail in a database, although plain SQLite runs it.
+//!
+//! [`failing_writes`] decides the results of stored migrations, so its lines must never change.
 
-use crate::connection::Connection;
+use std::collections::BTreeSet;
+
+use crate::connection::{Connection, VALUE_BYTES_MAX};
 use crate::digest::quoted;
 use crate::guard::Phase;
 use crate::schema::{DATE_FUNCTIONS, Schema};
 use crate::tokens::{arguments_of, tokens};
 use crate::{SqlError, rules, virtual_tables};
 
-/// Returns a line for each table, view or trigger that could not be used on this connection.
+/// Returns a line for each table, view or trigger of an imported file that could not be used.
 pub(crate) fn findings(connection: &Connection) -> Result<Vec<String>, SqlError> {
     let schema = Schema::read(connection)?;
     // These come first, because to compile any statement may open a virtual table.
@@ -18,9 +22,29 @@ pub(crate) fn findings(connection: &Connection) -> Result<Vec<String>, SqlError>
         }
     }
     virtual_tables::check_references(connection)?;
-    let mut findings = Vec::new();
     let objects = "SELECT type, name, sql FROM sqlite_schema WHERE name NOT GLOB 'sqlite_*'";
-    for [kind, name, sql] in connection.texts(objects)? {
+    let findings = check_objects(connection, objects)?;
+    if findings.is_empty() {
+        // It would only repeat the first of those.
+        return check_renames(connection);
+    }
+    Ok(findings)
+}
+
+/// Returns a line for each table, view or trigger that would let a write fail.
+pub(crate) fn failing_writes(connection: &Connection) -> Result<Vec<String>, SqlError> {
+    // A view without a trigger is for queries, which may use more than a write.
+    const WRITTEN: &str = "SELECT type, name, sql FROM main.sqlite_schema \
+        WHERE name NOT GLOB 'sqlite_*' AND (type != 'view' OR name COLLATE NOCASE IN \
+        (SELECT tbl_name FROM main.sqlite_schema WHERE type = 'trigger'))";
+    check_objects(connection, WRITTEN)
+}
+
+/// Checks the objects whose type, name and SQL this query gives.
+fn check_objects(connection: &Connection, query: &str) -> Result<Vec<String>, SqlError> {
+    let schema = Schema::read(connection)?;
+    let mut findings = Vec::new();
+    for [kind, name, sql] in connection.texts(query)? {
         let module = schema
             .virtual_tables
             .iter()
@@ -42,6 +66,36 @@ pub(crate) fn findings(connection: &Connection) -> Result<Vec<String>, SqlError>
     Ok(findings)
 }
 
+/// Tries what `ALTER TABLE` does to the whole schema. It reads that more strictly than a start does,
+/// so text in double quotes within one table would stop the renaming of any other.
+fn check_renames(connection: &Connection) -> Result<Vec<String>, SqlError> {
+    const TRIAL: &str = "BEGIN; CREATE TABLE [quorate trial] (a);
+        ALTER TABLE [quorate trial] RENAME a TO b";
+    let outcome = connection.raw.execute_batch(TRIAL).map_err(SqlError::of);
+    if !connection.raw.is_autocommit() {
+        connection.own("ROLLBACK")?;
+    }
+    match outcome {
+        Ok(()) => Ok(Vec::new()),
+        Err(failure @ SqlError::Host(_)) => Err(failure),
+        Err(why) => Ok(vec![format!("each `RENAME` would fail: {why}")]),
+    }
+}
+
+/// Returns a line for each table or index of a plain file that has a row above the limit.
+pub(crate) fn oversized_rows(plain: &rusqlite::Connection) -> rusqlite::Result<Vec<String>> {
+    // The file may have a table of the name `dbstat`.
+    plain.execute_batch("CREATE VIRTUAL TABLE temp.sizes USING dbstat(main, 1)")?;
+    let mebibytes = VALUE_BYTES_MAX >> 20;
+    plain
+        .prepare("SELECT name FROM temp.sizes WHERE mx_payload > ?")?
+        .query_map([VALUE_BYTES_MAX], |row| {
+            let name: String = row.get(0)?;
+            Ok(format!("{name:?} has a row of more than {mebibytes} MiB"))
+        })?
+        .collect()
+}
+
 /// Checks for calls that are refused only when they run.
 fn check_calls(sql: &str) -> Result<(), SqlError> {
     let mut arguments = arguments_of(sql, &DATE_FUNCTIONS);
@@ -52,7 +106,7 @@ fn check_calls(sql: &str) -> Result<(), SqlError> {
     }) {
         return Err(rules::refused(rules::TIME_ZONE));
     }
-    let mut refused = rules::Rules::LATEST.refused_functions().iter();
+    let mut refused = rules::Rules::Third.refused_functions().iter();
     match refused.find(|(name, _)| arguments_of(sql, &[name]).next().is_some()) {
         Some((name, why)) => Err(rules::refused_call(name, why)),
         None => Ok(()),
@@ -61,10 +115,12 @@ fn check_calls(sql: &str) -> Result<(), SqlError> {
 
 /// Compiles each kind of write to a table, and so its defaults, indexes and triggers.
 fn compile_writes(connection: &Connection, table: &str) -> Result<(), SqlError> {
-    let table = quoted(table);
+    let name = quoted(table);
+    // A migration may have a temporary table of the same name.
+    let table = format!("main.{name}");
     let compile = |sql: &str| connection.raw.prepare(sql).map(drop).map_err(SqlError::of);
     compile(&format!("SELECT * FROM {table}"))?;
-    let columns = connection.texts(&format!("PRAGMA table_info({table})"))?;
+    let columns = connection.texts(&format!("PRAGMA main.table_info({name})"))?;
     let assignments: Vec<_> = columns
         .iter()
         .map(|[_, name]| quoted(name) + " = ?")
@@ -74,12 +130,29 @@ fn compile_writes(connection: &Connection, table: &str) -> Result<(), SqlError> 
         format!("UPDATE {table} SET {}", assignments.join(", ")),
         format!("DELETE FROM {table}"),
     ] {
-        match connection.guarded(Phase::Compiling, || compile(&write)) {
+        connection.guard.notes().read_tables = Some(BTreeSet::new());
+        let outcome = connection.guarded(Phase::Compiling, || compile(&write));
+        let read_tables = connection.guard.notes().read_tables.take();
+        check_pragmas(connection, read_tables.unwrap_or_default())?;
+        match outcome {
             // Nobody writes to these.
             Err(SqlError::Invalid(why))
                 if why.ends_with("because it is a view")
                     || why.ends_with("may not be modified") => {}
             outcome => outcome?,
+        }
+    }
+    Ok(())
+}
+
+/// Checks for pragmas among the tables that a write reads. They are refused only when they run.
+fn check_pragmas(connection: &Connection, tables: BTreeSet<String>) -> Result<(), SqlError> {
+    for table in tables {
+        if let Some(pragma) = table.strip_prefix("pragma_") {
+            let names = connection.texts("SELECT lower(name) FROM main.sqlite_schema")?;
+            if !names.iter().any(|[name]| *name == table) {
+                rules::check_pragma(pragma, None, false)?;
+            }
         }
     }
     Ok(())

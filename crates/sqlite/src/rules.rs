@@ -216,7 +216,11 @@ fn check_by_first_rules(context: &AuthContext<'_>, is_query: bool) -> Result<(),
     }))
 }
 
-fn check_pragma(name: &str, value: Option<&str>, is_query: bool) -> Result<(), SqlError> {
+pub(crate) fn check_pragma(
+    name: &str,
+    value: Option<&str>,
+    is_query: bool,
+) -> Result<(), SqlError> {
     let is_in = |names: &[&str]| names.iter().any(|known| known.eq_ignore_ascii_case(name));
     let only_reads = is_in(&PRAGMAS) || (value.is_none() && is_in(&READABLE_PRAGMAS));
     if is_in(&PRAGMAS_OF_WRITES) || (is_query && only_reads) {

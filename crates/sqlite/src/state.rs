@@ -1,16 +1,21 @@
 //! The part of the replicated state that is kept out of the user's file.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::SqlError;
 use crate::rules::Rules;
+use crate::tokens::tokens;
 
 /// Query whose answer is the encoded [`State`]. Under the first rules, it is refused.
 pub(crate) const STATE_QUERY: &str = "PRAGMA quorate_state";
 /// Query for the number of applied migrations. A program asks that of all its databases when it
 /// starts, so it opens no reader.
 pub(crate) const VERSION_QUERY: &str = "PRAGMA user_version";
+
+const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Snapshots and closed folders store it as [`Self::encode`] gives it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -29,6 +34,13 @@ pub(crate) struct State {
     /// `COMMIT`, on which the limits of the next command depend. Version 0.1.4 does not store it.
     #[serde(skip)]
     pub(crate) bytes_before_commit: Option<u64>,
+    /// From the third rules on: [`hash_plain_text`] of each migration for which that differs from
+    /// its hash, which is the key.
+    #[serde(skip)]
+    pub(crate) plain_hashes: BTreeMap<u64, u64>,
+    /// From the third rules on: `true` once it has had a transaction, or a whole list of migrations.
+    #[serde(skip)]
+    pub(crate) is_in_use: bool,
 }
 
 impl State {
@@ -43,6 +55,9 @@ impl State {
     /// Returns the fields that 0.1.4 knows, and behind them later ones, which 0.1.4 ignores.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let encoded = match self.bytes_before_commit {
+            _ if self.rules >= Rules::Third => {
+                postcard::to_allocvec(&(self, &self.plain_hashes, self.is_in_use))
+            }
             Some(bytes) => postcard::to_allocvec(&(self, bytes)),
             None => postcard::to_allocvec(self),
         };
@@ -51,19 +66,51 @@ impl State {
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (mut this, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
-        if !rest.is_empty() {
+        if this.rules >= Rules::Third {
+            (this.plain_hashes, this.is_in_use) = postcard::from_bytes(rest).ok()?;
+        } else if !rest.is_empty() {
             this.bytes_before_commit = Some(postcard::from_bytes(rest).ok()?);
         }
         Some(this)
+    }
+
+    /// Returns the hashes that stand for a program's `migrations` in this database. For a migration
+    /// that was applied with an accepted other text, that is the hash of the other text.
+    ///
+    /// `former` has the numbers and former texts of the migrations that the program has corrected.
+    pub(crate) fn hashes_of(&self, migrations: &[&str], former: &[(usize, &str)]) -> Vec<u64> {
+        let hash_at = |(index, script): (usize, &&str)| {
+            let hash = hash_migration(script);
+            let former = former.iter().filter(|(number, _)| *number == index + 1);
+            let mut texts = former.map(|(_, text)| text).chain([script]);
+            match self.migrations.get(index) {
+                Some(&stored) if stored != hash && texts.any(|text| self.is_of(stored, text)) => {
+                    stored
+                }
+                _ => hash,
+            }
+        };
+        migrations.iter().enumerate().map(hash_at).collect()
+    }
+
+    /// Returns `true` if `stored` is the hash of `script`, apart from what editors change unasked.
+    fn is_of(&self, stored: u64, script: &str) -> bool {
+        stored == hash_migration(script)
+            || stored == hash_migration(&format!("{BYTE_ORDER_MARK}{script}"))
+            || *self.plain_hashes.get(&stored).unwrap_or(&stored) == hash_plain_text(script)
     }
 
     /// Checks the hashes of a program's migrations against a database that has `applied` some.
     pub(crate) fn check_migrations(&self, list: &[u64], applied: usize) -> Result<(), SqlError> {
         let mut pairs = self.migrations.iter().zip(list);
         if let Some(index) = pairs.position(|(stored, listed)| stored != listed) {
+            let other_way = match self.rules {
+                Rules::First | Rules::Second => "",
+                Rules::Third => ". To correct it, pass its former text to `migrate_corrected`",
+            };
             return Err(SqlError::Refused(format!(
                 "migration {} differs from the one that was applied: restore its text, and add \
-                 new migrations only at the end",
+                 new migrations only at the end{other_way}",
                 index + 1
             )));
         }
@@ -81,4 +128,25 @@ impl State {
 /// Returns the hash of a migration. A checkout on Windows has other line ends, and the same hash.
 pub(crate) fn hash_migration(script: &str) -> u64 {
     xxh3_64(script.trim_ascii().replace("\r\n", "\n").as_bytes())
+}
+
+/// Returns the hash of a migration without its byte order mark, and without the spaces at the ends
+/// of its lines. Spaces within quotes count, because they are data.
+pub(crate) fn hash_plain_text(script: &str) -> u64 {
+    let script = script.trim_start_matches(BYTE_ORDER_MARK);
+    let mut plain = String::new();
+    let mut end = 0;
+    let spans = tokens(script).map(|token| (token.start, token.text));
+    for (start, token) in spans.chain([(script.len(), "")]) {
+        for line in script[end..start].split_inclusive('\n') {
+            if line.ends_with('\n') {
+                plain.extend([line.trim_ascii_end(), "\n"]);
+            } else {
+                plain.push_str(line);
+            }
+        }
+        plain.push_str(token);
+        end = start + token.len();
+    }
+    hash_migration(&plain)
 }

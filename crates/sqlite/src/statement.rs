@@ -181,6 +181,11 @@ pub(crate) enum Work {
         script: Option<String>,
     },
     Vacuum,
+    /// From the third rules on: a `Migration` that ends its list, and so has to leave all usable.
+    LastMigration {
+        earlier: Vec<u64>,
+        script: String,
+    },
 }
 
 /// Returns the SQL and the parameters of a command from a feed or an archive, as one line for people
@@ -197,7 +202,8 @@ pub fn describe_command(command: &[u8]) -> Option<String> {
             Work::Migration {
                 script: Some(script),
                 ..
-            },
+            }
+            | Work::LastMigration { script, .. },
         ) => {
             format!("migration {script:?}")
         }
@@ -242,7 +248,9 @@ impl Command {
             Self::Transaction(all) => !only(all, &["delete", "drop"]),
             Self::Since(_, Work::Transaction(all, _)) => !only(all, &["delete", "drop", "select"]),
             Self::Since(_, Work::Migration { script, .. }) => script.is_some(),
-            Self::Migration { .. } | Self::Since(_, Work::Vacuum) => true,
+            Self::Migration { .. } | Self::Since(_, Work::Vacuum | Work::LastMigration { .. }) => {
+                true
+            }
         }
     }
 
@@ -261,7 +269,9 @@ impl Command {
                     .map(|statement| Stack::of(&statement.sql))
                     .sum()
             }
-            Self::Migration { script, .. } => Stack::of(script),
+            Self::Migration { script, .. } | Self::Since(_, Work::LastMigration { script, .. }) => {
+                Stack::of(script)
+            }
             Self::Since(_, Work::Migration { script, .. }) => {
                 script.as_deref().map(Stack::of).unwrap_or_default()
             }
@@ -275,8 +285,12 @@ impl Command {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        postcard::from_bytes(bytes)
-            .ok()
-            .filter(|command| !matches!(command, Self::Since(Rules::First, _)))
+        postcard::from_bytes(bytes).ok().filter(|command| {
+            !matches!(
+                command,
+                Self::Since(Rules::First, _)
+                    | Self::Since(Rules::Second, Work::LastMigration { .. })
+            )
+        })
     }
 }

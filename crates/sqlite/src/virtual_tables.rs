@@ -13,6 +13,7 @@ use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use crate::connection::Connection;
 use crate::digest::quoted;
 use crate::guard::{Notes, lock};
+use crate::rules::Rules;
 use crate::schema::Schema;
 use crate::{SqlError, rules};
 
@@ -137,7 +138,7 @@ pub(crate) fn trace_statements(connection: &Connection) {
 /// Replaces `bm25`, which also computes `rank`, by a function that fails. The authorizer does not
 /// hear of a column that a join names in `USING`.
 #[allow(unsafe_code, reason = "rusqlite has no interface to FTS5")]
-pub(crate) fn remove_ranking(connection: &Connection) -> Result<(), SqlError> {
+pub(crate) fn remove_ranking(connection: &Connection, rules: Rules) -> Result<(), SqlError> {
     unsafe extern "C" fn fail(
         _: *const ffi::Fts5ExtensionApi,
         _: *mut ffi::Fts5Context,
@@ -149,6 +150,25 @@ pub(crate) fn remove_ranking(connection: &Connection) -> Result<(), SqlError> {
         // SAFETY: The call is under way, and SQLite copies that many bytes.
         unsafe { ffi::sqlite3_result_error(call, rules::RANK.as_ptr().cast(), length) }
     }
+    /// An `UPDATE` fetches all columns, also `rank`, but tells which of them it does not use.
+    unsafe extern "C" fn fail_if_used(
+        api: *const ffi::Fts5ExtensionApi,
+        context: *mut ffi::Fts5Context,
+        call: *mut ffi::sqlite3_context,
+        count: c_int,
+        arguments: *mut *mut ffi::sqlite3_value,
+    ) {
+        // SAFETY: The call is under way, and the arguments are SQLite's own.
+        unsafe {
+            if ffi::sqlite3_vtab_nochange(call) == 0 {
+                fail(api, context, call, count, arguments);
+            }
+        }
+    }
+    let rank = match rules {
+        Rules::First | Rules::Second => fail,
+        Rules::Third => fail_if_used,
+    };
     let mut api: *mut ffi::fts5_api = null_mut();
     let mut query = null_mut();
     // SAFETY: The handle is open. The query ends before `api` does, and sets it to a structure that
@@ -167,7 +187,7 @@ pub(crate) fn remove_ranking(connection: &Connection) -> Result<(), SqlError> {
             ffi::sqlite3_finalize(query);
         }
         let create = api.as_ref().and_then(|api| api.xCreateFunction);
-        create.map(|create| create(api, c"bm25".as_ptr(), null_mut(), Some(fail), None))
+        create.map(|create| create(api, c"bm25".as_ptr(), null_mut(), Some(rank), None))
     };
     match code {
         Some(ffi::SQLITE_OK) => connection

@@ -21,6 +21,7 @@ use crate::digest::{Changes, quoted};
 use crate::error::{MALFORMED, MALFORMED_SCHEMA, clear_system_error};
 use crate::functions::{self, Sources};
 use crate::guard::{Budget, Phase, WalLimit, lock, too_much_work};
+use crate::migration::Checks;
 use crate::rules::Rules;
 use crate::schema::{self, Schema};
 use crate::stack::Stack;
@@ -214,13 +215,18 @@ impl Writer {
                 "the database has not switched to the rules of this command",
             )),
             Command::Transaction(statements) => self.transact(statements, &[]),
-            Command::Migration { number, script } => self.migrate(*number, script).map(no_output),
+            Command::Migration { number, script } => {
+                self.migrate(*number, script, Checks::Usual).map(no_output)
+            }
             Command::Since(_, Work::Transaction(statements, requirements)) => {
                 self.transact(statements, requirements)
             }
             Command::Since(_, Work::Migration { earlier, script }) => self
-                .migrate_checked(earlier, script.as_deref())
+                .migrate_checked(earlier, script.as_deref(), Checks::Usual)
                 .map(no_output),
+            Command::Since(_, Work::LastMigration { earlier, script }) => {
+                self.migrate_last(earlier, script).map(no_output)
+            }
             Command::Since(_, Work::Vacuum) => self.vacuum().map(no_output),
         };
         match outcome {
@@ -276,7 +282,9 @@ impl Writer {
             // Nothing else sets that count to zero.
             self.reconnect()?;
         }
-        self.commit(0, |this| this.run_all(statements, requirements))
+        let outputs = self.commit(0, |this| this.run_all(statements, requirements))?;
+        self.state.is_in_use |= self.state.rules >= Rules::Third;
+        Ok(outputs)
     }
 
     /// Returns `true` if `changes()` could give the count of an earlier command.
@@ -502,7 +510,12 @@ impl Writer {
         rules::check_columns(&names().map_err(SqlError::of)?)
     }
 
-    pub(crate) fn migrate(&mut self, number: i64, script: &str) -> Result<(), SqlError> {
+    pub(crate) fn migrate(
+        &mut self,
+        number: i64,
+        script: &str,
+        checks: Checks,
+    ) -> Result<(), SqlError> {
         let next = self.connection.own("PRAGMA user_version")? + 1;
         if number < next {
             return Ok(());
@@ -512,7 +525,7 @@ impl Writer {
             )));
         }
         if self.state.rules > Rules::First {
-            return self.run_migration(number, script);
+            return self.run_migration(number, script, checks);
         }
         rules::check_text(script)?;
         // Otherwise, replacing a table by a new one would delete all rows that refer to it.
@@ -590,7 +603,7 @@ fn connect(
     if state.rules > Rules::First {
         time_zone::hide()?;
         let schema = Schema::read(&connection)?;
-        virtual_tables::remove_ranking(&connection)?;
+        virtual_tables::remove_ranking(&connection, state.rules)?;
         if !schema.virtual_tables.is_empty() {
             virtual_tables::trace_statements(&connection);
         }

@@ -18,6 +18,7 @@ mod simulated;
 #[path = "../../examples/tenants.rs"]
 #[allow(dead_code, unreachable_pub, reason = "it is a program of its own")]
 mod tenants;
+mod third_rules;
 mod transfers;
 mod traps;
 mod update;

@@ -1,6 +1,6 @@
 //! Migrations as tools write them, their lists, and imported files.
 
-use quorate::LogSpec;
+use quorate::{LogSpec, TestCluster};
 use quorate_sqlite::{Database, Error, SqlError, import, import_migrated, params};
 
 use crate::cluster::start;
@@ -248,4 +248,151 @@ fn import_lists_all_that_would_fail_later() {
     for name in ["ids", "old", "zoned", "counts"] {
         assert!(error.contains(&format!("{name:?}")), "{error}");
     }
+}
+
+#[test]
+fn import_refuses_what_fails_only_when_it_is_used() {
+    for (script, reason) in [
+        (
+            "CREATE TABLE t (a CHECK (a != \"none\"))",
+            "`RENAME` would fail",
+        ),
+        (
+            "CREATE TABLE t (a); CREATE INDEX i ON t (a) WHERE a = \"new\"",
+            "`RENAME` would fail",
+        ),
+        (
+            "CREATE TABLE dbstat (a, b); INSERT INTO dbstat VALUES (zeroblob(16777200), zeroblob(20))",
+            "\"dbstat\" has a row of more than 16 MiB",
+        ),
+        (
+            "CREATE TABLE t (a); CREATE VIEW v AS SELECT count(*) FROM PRAGMA_table_list;
+             CREATE TRIGGER g AFTER INSERT ON t BEGIN SELECT * FROM v; END",
+            "the pragma \"table_list\"",
+        ),
+    ] {
+        let error = Copies::imported(script).err().expect(script).to_string();
+        assert!(error.contains(reason), "{error}");
+    }
+    let mut copies = Copies::imported(
+        "CREATE TABLE t (a CHECK (a != 'none')); CREATE TABLE pragma_notes (a);
+         CREATE TRIGGER g AFTER INSERT ON t BEGIN SELECT \"text\" FROM pragma_notes; END",
+    )
+    .unwrap();
+    copies.execute("INSERT INTO t VALUES (1)").unwrap();
+    copies.execute("ALTER TABLE t RENAME TO u").unwrap();
+}
+
+async fn create(cluster: &TestCluster, name: &str) -> Database {
+    let log = cluster.host(1).create(name, LogSpec::default()).await;
+    let database = Database::new(log.unwrap());
+    // This waits for the switch, so that the database keeps hashes from its first migration on.
+    database.vacuum().await.unwrap();
+    database
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_migration_that_has_failed_for_some_tenants_can_be_corrected() {
+    let table = "CREATE TABLE users (email)";
+    let index = "CREATE UNIQUE INDEX one_each ON users (email)";
+    let corrected = format!("DELETE FROM users WHERE rowid > 1; {index}");
+    let later = "ALTER TABLE users ADD name";
+    let (cluster, _) = start(1).await;
+    let tidy = create(&cluster, "tidy").await;
+    let messy = create(&cluster, "messy").await;
+    let new = create(&cluster, "new").await;
+    tidy.migrate(&[table, index]).await.unwrap();
+    messy.migrate(&[table]).await.unwrap();
+    let twice = "INSERT INTO users VALUES ('a'), ('a')";
+    messy.execute(twice, params![]).await.unwrap();
+    messy.migrate(&[table, index]).await.unwrap_err();
+
+    let list = [table, &corrected, later];
+    assert!(is_refused(tidy.migrate(&list).await, "migrate_corrected"));
+    for wrong in [(1, index), (2, later)] {
+        let outcome = tidy.migrate_corrected(&list, &[wrong]).await;
+        assert!(is_refused(outcome, "migration 2 differs"));
+    }
+    let outcome = tidy.migrate_corrected(&list, &[(0, index)]).await;
+    assert!(matches!(outcome, Err(Error::Sql(SqlError::Invalid(_)))));
+    for tenant in [&tidy, &messy, &new, &tidy] {
+        tenant
+            .migrate_corrected(&list, &[(2, index)])
+            .await
+            .unwrap();
+        let schema = tenant.query::<String>("SELECT sql FROM sqlite_schema", params![]);
+        assert_eq!(
+            schema.await.unwrap(),
+            ["CREATE TABLE users (email, name)", index]
+        );
+    }
+
+    // Whether the former program or the corrected one comes first, the corrected one succeeds.
+    let raced = create(&cluster, "raced").await;
+    raced.migrate(&[table]).await.unwrap();
+    let (former_list, former) = ([table, index], [(2, index)]);
+    let (_, outcome) = tokio::join!(
+        raced.migrate(&former_list),
+        raced.migrate_corrected(&list, &former)
+    );
+    outcome.unwrap();
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_editor_may_change_the_byte_order_mark_and_spaces_at_line_ends() {
+    let texts = [
+        "\u{feff}CREATE TABLE t ( \t\r\n a DEFAULT 'b \n') -- c  \n;",
+        "CREATE TABLE t (\n a DEFAULT 'b \n') -- c\n;",
+        "CREATE TABLE t (  \n a DEFAULT 'b \n') -- c\n;",
+    ];
+    let (cluster, _) = start(1).await;
+    for (number, first) in texts.iter().enumerate() {
+        let database = create(&cluster, &format!("edited-{number}")).await;
+        database.migrate(&[first]).await.unwrap();
+        for text in texts {
+            database.migrate(&[text, "SELECT 1"]).await.unwrap();
+        }
+        let other_default = first.replace("b \n", "b\n");
+        let outcome = database.migrate(&[&other_default]).await;
+        assert!(is_refused(outcome, "differs"));
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_migration_cannot_make_writes_to_a_database_in_use_fail() {
+    let zoned = "CREATE TABLE zoned (a DEFAULT (datetime('now', 'localtime')))";
+    let (cluster, _) = start(1).await;
+    let database = create(&cluster, "used").await;
+    let first = "CREATE TABLE t (a)";
+    database.migrate(&[first]).await.unwrap();
+    let trigger = |body| format!("CREATE TRIGGER g AFTER INSERT ON t BEGIN {body}; END");
+    for (script, reason) in [
+        (zoned, "time zone"),
+        (&trigger("SELECT * FROM pragma_table_list"), "table_list"),
+        (&trigger("SELECT total_changes()"), "total_changes"),
+        (&trigger("DELETE FROM missing"), "no such table"),
+        ("BEGIN; CREATE TABLE u (a)", "cut off"),
+    ] {
+        let error = database.migrate(&[first, script]).await.unwrap_err();
+        assert!(error.to_string().contains(reason), "{error}");
+    }
+    let usable = "CREATE VIRTUAL TABLE f USING fts5(a); CREATE TEMP VIEW t AS SELECT 1;
+        CREATE VIEW best AS SELECT rank FROM f('a'); CREATE VIEW sizes AS SELECT * FROM dbstat;
+        CREATE TRIGGER main.g AFTER INSERT ON main.t BEGIN INSERT INTO f VALUES (new.a); END";
+    database
+        .migrate(&[first, zoned, "DROP TABLE zoned", usable])
+        .await
+        .unwrap();
+    let insert = "INSERT INTO t VALUES (1)";
+    database.execute(insert, params![]).await.unwrap();
+
+    // Such a list may have created databases before, whose program always gives the value.
+    let new = create(&cluster, "new").await;
+    new.migrate(&[first, zoned]).await.unwrap();
+    new.migrate(&[first, zoned, "CREATE TABLE u (a)"])
+        .await
+        .unwrap();
+    cluster.shutdown().await;
 }
