@@ -57,7 +57,7 @@ pub(crate) enum Checks {
 }
 
 /// Meaning of a statement within a migration.
-enum Step {
+pub(crate) enum Step {
     Run,
     /// The migration does that anyway, or has no need of it.
     Skip,
@@ -67,14 +67,14 @@ enum Step {
     EndDump,
 }
 
-struct DumpedTable {
+pub(crate) struct DumpedTable {
     name: String,
     sql: String,
 }
 
 impl Step {
     /// Reads a statement of the migration with this `number`.
-    fn of(sql: &str, number: i64, rules: Rules) -> Self {
+    pub(crate) fn of(sql: &str, number: i64, rules: Rules) -> Self {
         const KINDS: [&str; 5] = ["deferred", "immediate", "exclusive", "transaction", ";"];
         let mut words = tokens(sql);
         let Some(first) = words.next() else {

@@ -2,6 +2,9 @@
 //!
 //! Stored migrations are split by this code, so its results must never change.
 
+#[cfg(test)]
+mod tests;
+
 /// Word, quoted text, parameter, or single other character.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Token<'a> {
