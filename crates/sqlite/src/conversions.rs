@@ -1,8 +1,23 @@
 //! Values from the types of other crates. Each crate has a feature of its name.
 
+/// Returns `true` if `V` is the visitor by which the crate of `T` deserializes a `T`.
+///
+/// Serde does not tell a deserializer which type it reads, and a visitor need not be `'static`, as
+/// a `TypeId` demands. Within one program, a type always has the same name.
+#[cfg(any(feature = "chrono", feature = "serde_json", feature = "time"))]
+pub(crate) fn makes<'de, V: serde::de::Visitor<'de>, T>() -> bool {
+    use std::any::type_name;
+    let crate_of = |name: &'static str| name.trim_start_matches('<').split("::").next();
+    type_name::<V::Value>() == type_name::<T>()
+        && crate_of(type_name::<V>()) == crate_of(type_name::<T>())
+}
+
 #[cfg(feature = "serde_json")]
 pub(crate) mod json {
-    use serde::de::{DeserializeOwned, Error};
+    use std::fmt;
+    use std::marker::PhantomData;
+
+    use serde::de::{DeserializeOwned, Error, Visitor};
     use serde::{Deserialize, Deserializer, Serialize};
 
     use crate::Value;
@@ -32,9 +47,36 @@ pub(crate) mod json {
 
     impl<'de, T: DeserializeOwned> Deserialize<'de> for Json<T> {
         fn deserialize<D: Deserializer<'de>>(column: D) -> Result<Self, D::Error> {
-            serde_json::from_str(&String::deserialize(column)?)
+            column
+                .deserialize_string(JsonVisitor(PhantomData))
                 .map(Self)
-                .map_err(Error::custom)
+        }
+    }
+
+    struct JsonVisitor<T>(PhantomData<T>);
+
+    impl<T: DeserializeOwned> Visitor<'_> for JsonVisitor<T> {
+        type Value = T;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("JSON text")
+        }
+
+        fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {
+            self.visit_bytes(text.as_bytes())
+        }
+
+        fn visit_bytes<E: Error>(self, text: &[u8]) -> Result<T, E> {
+            serde_json::from_slice(text).map_err(E::custom)
+        }
+
+        // A column that is declared as `JSON` turns the text of a number into a number.
+        fn visit_i64<E: Error>(self, number: i64) -> Result<T, E> {
+            serde_json::from_value(number.into()).map_err(E::custom)
+        }
+
+        fn visit_f64<E: Error>(self, number: f64) -> Result<T, E> {
+            serde_json::from_value(number.into()).map_err(E::custom)
         }
     }
 }
@@ -62,6 +104,8 @@ macro_rules! convert {
 convert!("serde_json", serde_json::Value, |json| json.to_string());
 convert!("uuid", uuid::Uuid, |id| id.as_bytes());
 convert!("chrono", chrono::NaiveDate, |date| date.to_string());
+convert!("chrono", chrono::NaiveTime, |time| time.to_string());
+convert!("chrono", chrono::NaiveDateTime, |time| time.to_string());
 convert!("chrono", chrono::DateTime<chrono::Utc>, |time| {
     format!("{}+00:00", time.naive_utc())
 });
@@ -69,6 +113,10 @@ convert!("chrono", chrono::DateTime<chrono::FixedOffset>, |time| {
     time.to_utc()
 });
 convert!("time", time::Date, |date| date.to_string());
+convert!("time", time::Time, |time| clock_text(*time));
+convert!("time", time::PrimitiveDateTime, |time| {
+    format!("{} {}", time.date(), clock_text(time.time()))
+});
 convert!("time", time::OffsetDateTime, |time| utc_text(*time));
 
 #[cfg(feature = "time")]
@@ -76,12 +124,14 @@ fn utc_text(time: time::OffsetDateTime) -> crate::Value {
     let Some(time) = time.checked_to_offset(time::UtcOffset::UTC) else {
         return crate::Value::Invalid("the time is out of range".into());
     };
-    let (hour, minute, second, nanos) = time.to_hms_nano();
+    format!("{} {}+00:00", time.date(), clock_text(time.time())).into()
+}
+
+/// Writes a time of day as `chrono` does, so that the times of both crates compare as text.
+#[cfg(feature = "time")]
+fn clock_text(time: time::Time) -> String {
+    let (hour, minute, second, nanos) = time.as_hms_nano();
     let fraction = format!(".{nanos:09}");
     let fraction = fraction.trim_end_matches("000").trim_end_matches('.');
-    format!(
-        "{} {hour:02}:{minute:02}:{second:02}{fraction}+00:00",
-        time.date()
-    )
-    .into()
+    format!("{hour:02}:{minute:02}:{second:02}{fraction}")
 }

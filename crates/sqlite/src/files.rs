@@ -39,6 +39,9 @@ pub fn export(backup: impl AsRef<Path>, kind: &str, file: impl AsRef<Path>) -> i
 /// Writes a `backup` of a plain SQLite `file`, from which [`Cluster::restore`] creates a log. `kind`
 /// is as for [`export`]. It blocks on the disk.
 ///
+/// It logs a warning for columns whose times have a `T` before the hour. They can be read, but
+/// as text they do not compare with bound times, which have a space there.
+///
 /// # Errors
 /// Those of the file system, and `InvalidData` if the database is damaged or cannot be replicated.
 /// The message lists the tables, views and triggers that would fail later.
@@ -116,6 +119,14 @@ fn adopt(
     }
     refuse_any(portability::findings(&writer.connection)?)?;
     check(writer)?;
+    let columns = portability::columns_with_other_times(&writer.connection)?;
+    if !columns.is_empty() {
+        tracing::warn!(
+            ?columns,
+            "imported times have a `T` where a bound time has a space, so they compare wrongly \
+             with parameters: set each column to `replace(column, 'T', ' ')`"
+        );
+    }
     if writer.connection.own("PRAGMA user_version")? > 0 {
         writer.state.has_foreign_version = migrations.is_none();
     } else if writer

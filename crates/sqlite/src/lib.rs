@@ -29,6 +29,8 @@ mod state;
 mod statement;
 mod streamed_pages;
 mod time_zone;
+#[cfg(any(feature = "chrono", feature = "time"))]
+mod times;
 mod tokens;
 mod transact;
 mod value;

@@ -21,4 +21,5 @@ mod tenants;
 mod third_rules;
 mod transfers;
 mod traps;
+mod types;
 mod update;

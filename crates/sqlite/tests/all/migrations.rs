@@ -274,6 +274,7 @@ fn import_refuses_what_fails_only_when_it_is_used() {
         let error = Copies::imported(script).err().expect(script).to_string();
         assert!(error.contains(reason), "{error}");
     }
+    Copies::imported("").unwrap();
     let mut copies = Copies::imported(
         "CREATE TABLE t (a CHECK (a != 'none')); CREATE TABLE pragma_notes (a);
          CREATE TRIGGER g AFTER INSERT ON t BEGIN SELECT \"text\" FROM pragma_notes; END",

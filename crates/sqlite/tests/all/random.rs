@@ -58,12 +58,16 @@ const STATEMENTS: &str = "\
     ANALYZE
     COMMIT";
 
-struct Rng(u64);
+pub(crate) struct Rng(pub(crate) u64);
 
 impl Rng {
-    fn below(&mut self, end: usize) -> usize {
+    pub(crate) fn next(&mut self) -> u64 {
         self.0 = xxh3_64(&self.0.to_le_bytes());
-        self.0 as usize % end
+        self.0
+    }
+
+    pub(crate) fn below(&mut self, end: usize) -> usize {
+        self.next() as usize % end
     }
 
     fn statement(&mut self) -> String {
@@ -112,7 +116,9 @@ fn a_running_and_a_restored_copy_agree_on_random_commands() {
     let seeds = std::env::var("QUORATE_SEEDS").map_or(2, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {
         let mut rng = Rng(seed);
-        let mut copies = Copies::switched(SCHEMA);
+        let version = if seed % 2 == 0 { 3 } else { 2 };
+        let mut copies = Copies::switched_to(version, SCHEMA);
+        let mut hashes = vec![xxh3_64(SCHEMA.trim().as_bytes())];
         let mut failures = 0;
         for position in 2..200 {
             let sql: Vec<_> = (0..=rng.below(3)).map(|_| rng.statement()).collect();
@@ -121,10 +127,12 @@ fn a_running_and_a_restored_copy_agree_on_random_commands() {
                 .map(|sql| Statement::new(sql, Vec::new()))
                 .collect();
             let next = copies.rows::<i64>("PRAGMA user_version")[0] + 1;
+            let script = sql.join(";");
             let one_change = vec![(Some(1_u64), None::<()>)];
             let command = match rng.below(30) {
                 0 => Ok(VACUUM.to_vec()),
-                1..5 => postcard::to_allocvec(&(1_u8, next, sql.join(";"))),
+                1..3 if version == 3 => postcard::to_allocvec(&([2_u8, 2, 3], &hashes, &script)),
+                1..5 => postcard::to_allocvec(&(1_u8, next, &script)),
                 5..8 => postcard::to_allocvec(&([2_u8, 1, 0], statements, one_change)),
                 _ => postcard::to_allocvec(&(0_u8, statements)),
             }
@@ -145,6 +153,9 @@ fn a_running_and_a_restored_copy_agree_on_random_commands() {
             let after = contents(running);
             assert!(contents(&restored) == after, "{place}");
             assert!(reply.is_ok() || before == after, "{place}");
+            if query(running, "PRAGMA user_version").rows::<i64>().unwrap() == [next] {
+                hashes.push(xxh3_64(script.trim().as_bytes()));
+            }
             failures += usize::from(reply.is_err());
         }
         assert!((20..140).contains(&failures), "{failures} have failed");

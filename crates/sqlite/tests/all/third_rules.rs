@@ -74,6 +74,9 @@ fn commands_and_snapshots_have_the_documented_format() {
     copies.running.apply_switch(at(1), 3);
     copies.apply(last_migration).unwrap();
     let head = copies.running.snapshot().next_chunk(16).unwrap();
-    assert_eq!(format!("{head:x}"), "032f661c7413b5d0140020000000000000afccf1a0b7a2ade814020207d3c0c7f8bbc3e3cf84010000\
-         01d3c0c7f8bbc3e3cf8401d495aae3e1fed9fc0401");
+    assert_eq!(
+        format!("{head:x}"),
+        "032f661c7413b5d0140020000000000000afccf1a0b7a2ade814020207d3c0c7f8bbc3e3cf84010000\
+         01d3c0c7f8bbc3e3cf8401d495aae3e1fed9fc0401"
+    );
 }
