@@ -86,6 +86,7 @@ fn import_file(
         ..State::default()
     };
     let mut machine = Sqlite::in_folder(folder.path(), state, DatabaseChecksums::of_file(&copy)?)?;
+    machine.writer.assume_freed(0);
     let stack = machine.writer.schema_stack;
     stack
         .run(|| adopt(&mut machine.writer, migrations))

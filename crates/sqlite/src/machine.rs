@@ -25,6 +25,11 @@ use crate::{Output, SqlError, Statement, closed};
 
 /// Name of the database in its folder.
 pub(crate) const DATABASE: &str = "database.sqlite";
+/// Bytes that the last `COMMIT` before a snapshot may have freed, if the snapshot does not tell.
+///
+/// The limits of the next command depend on that. The copy that has acknowledged the command knew
+/// it, so the command has to succeed again. Some limit has to stay, as it may be an endless one.
+const FREED_BYTES_MAX: u64 = 4 << 30;
 const UNKNOWN: &str = "the command is not one of this version of quorate-sqlite";
 
 /// State machine that is one SQLite database. Give it to
@@ -230,7 +235,10 @@ impl DiskMachine for Sqlite {
         } else {
             (State::default(), DatabaseChecksums::new(USUAL_PAGE_BYTES))
         };
-        Self::in_folder(folder, state, checksums)
+        let mut this = Self::in_folder(folder, state, checksums)?;
+        // No command runs again, and a higher limit could let a new one succeed only here.
+        this.writer.assume_freed(0);
+        Ok(this)
     }
 
     fn load(
@@ -240,7 +248,7 @@ impl DiskMachine for Sqlite {
     ) -> io::Result<Self> {
         let (state, checksums) = write_pages(chunks, &File::create_new(folder.join(DATABASE))?)?;
         let mut this = Self::in_folder(folder, state, checksums)?;
-        this.writer.allow_for_forgotten_size();
+        this.writer.assume_freed(FREED_BYTES_MAX);
         Ok(this)
     }
 

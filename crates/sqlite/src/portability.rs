@@ -53,7 +53,12 @@ fn check_objects(connection: &Connection, query: &str) -> Result<Vec<String>, Sq
             ("table", Some(table)) => {
                 rules::check_module(&table.module).and_then(|()| compile_writes(connection, &name))
             }
-            ("table", None) => check_calls(&sql).and_then(|()| compile_writes(connection, &name)),
+            ("table", None) => {
+                // With its list of columns, a table of the name `time` would look like a call.
+                let columns = tokens(&sql).find(|token| token.is("("));
+                check_calls(&sql[columns.map_or(0, |token| token.start)..])
+                    .and_then(|()| compile_writes(connection, &name))
+            }
             ("view", _) => compile_writes(connection, &name),
             _ => check_calls(&sql),
         };

@@ -39,8 +39,6 @@ const LIMITS: Limits = Limits {
     steps: 50_000_000,
     growth: 256 << 20,
 };
-/// Bytes that the last `COMMIT` before a snapshot may have freed, if the snapshot does not tell.
-const FORGOTTEN_BYTES: u64 = 4 << 30;
 /// Largest size of the results of a transaction, which its session stores, in bytes.
 pub(crate) const RESULT_BYTES_MAX: usize = 1 << 20;
 /// Largest size of the rows that a statement requires, in bytes.
@@ -158,13 +156,10 @@ impl Writer {
         self.state.bytes_before_commit.unwrap_or(self.bytes)
     }
 
-    /// Raises the limits up to the next commit, if a snapshot lacks the size that they depend on.
-    ///
-    /// The copy that has acknowledged the next command knew that size, so the command has to
-    /// succeed again. Some limit has to stay, because the command may also be an endless one.
-    pub(crate) fn allow_for_forgotten_size(&mut self) {
+    /// Takes it that the last `COMMIT` has freed this many `bytes`, unless the state tells.
+    pub(crate) fn assume_freed(&mut self, bytes: u64) {
         if self.shrinks_at_commit && self.state.rules < Rules::Third {
-            let assumed = self.bytes + FORGOTTEN_BYTES;
+            let assumed = self.bytes + bytes;
             self.state.bytes_before_commit.get_or_insert(assumed);
         }
     }

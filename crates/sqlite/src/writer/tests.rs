@@ -229,3 +229,15 @@ fn an_acknowledged_migration_succeeds_behind_a_snapshot_without_the_size() {
     let reply = restored.apply(&restored.migration(LONG_MIGRATION));
     assert!(matches!(reply, Err(SqlError::Limit(_))), "{reply:?}");
 }
+
+#[test]
+fn a_refusal_after_a_clean_stop_without_the_size_is_repeated() {
+    let mut stopped = shrunk(Rules::Second);
+    stopped.machine.writer.state.bytes_before_commit = None;
+    let reopened = stopped.reopened();
+    let restored = Copy::loaded(reopened.snapshot());
+    for mut copy in [reopened, restored] {
+        let reply = copy.apply(&copy.migration(LONG_MIGRATION));
+        assert!(matches!(reply, Err(SqlError::Limit(_))), "{reply:?}");
+    }
+}

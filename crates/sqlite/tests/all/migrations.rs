@@ -380,6 +380,7 @@ async fn a_migration_cannot_make_writes_to_a_database_in_use_fail() {
         assert!(error.to_string().contains(reason), "{error}");
     }
     let usable = "CREATE VIRTUAL TABLE f USING fts5(a); CREATE TEMP VIEW t AS SELECT 1;
+        CREATE TABLE time (zone DEFAULT 'utc');
         CREATE VIEW best AS SELECT rank FROM f('a'); CREATE VIEW sizes AS SELECT * FROM dbstat;
         CREATE TRIGGER main.g AFTER INSERT ON main.t BEGIN INSERT INTO f VALUES (new.a); END";
     database
