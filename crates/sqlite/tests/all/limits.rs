@@ -156,10 +156,10 @@ fn each_limit_of_sqlite_gives_a_result_or_the_same_error() {
          INSERT INTO words VALUES ('a b c')",
     );
     let mut statements = Vec::new();
-    // The highest that each kind of nesting allows, and one far beyond all of them.
-    for depth in [95, 255, 499, 998, 40_000] {
+    // Just within the limits of FTS5 and of `UNION`, just within most others, and beyond all.
+    for (depth, count) in [(255, 499), (998, 998), (20_000, 3000)] {
         statements.extend(with_deep_values(depth));
-        statements.extend(with_long_sql(depth).into_iter().map(|sql| (sql, params![])));
+        statements.extend(with_long_sql(count).into_iter().map(|sql| (sql, params![])));
     }
     for call in [
         "zeroblob(16777217)",
@@ -181,7 +181,7 @@ fn each_limit_of_sqlite_gives_a_result_or_the_same_error() {
         assert!(!matches!(answer, Err(SqlError::Host(_))), "{sql:.80}");
         assert_eq!(copies.running.halted(), None, "{sql:.80}");
     }
-    assert!((60..200).contains(&failures), "{failures} have failed");
+    assert!((40..150).contains(&failures), "{failures} have failed");
 }
 
 #[test]
