@@ -150,7 +150,8 @@ impl Database {
     /// # async fn run(shop: quorate_sqlite::Database) -> Result<(), quorate_sqlite::Error> {
     /// let table = "CREATE TABLE users (email TEXT)";
     /// let index = "CREATE UNIQUE INDEX one_each ON users (email)";
-    /// let clean = "DELETE FROM users WHERE rowid NOT IN (SELECT min(rowid) FROM users GROUP BY email)";
+    /// let clean = "DELETE FROM users
+    ///     WHERE rowid NOT IN (SELECT min(rowid) FROM users GROUP BY email)";
     /// shop.migrate_corrected(&[table, &format!("{clean}; {index}")], &[(2, index)]).await?;
     /// # Ok(())
     /// # }

@@ -79,7 +79,7 @@ fn import_file(
     )?;
     let invalid = |why| io::Error::new(io::ErrorKind::InvalidData, why);
     let findings = Connection::open(&copy).and_then(|plain| portability::oversized_rows(&plain));
-    refuse_any(findings.map_err(|why| invalid(why.into()))?).map_err(invalid)?;
+    refuse_any(&findings.map_err(|why| invalid(why.into()))?).map_err(invalid)?;
     // Hosts of 0.1.4 can restore this, and later ones switch it.
     let state = State {
         rules: Rules::Second,
@@ -98,7 +98,7 @@ pub(crate) fn folder_of(file: &Path) -> &Path {
     file.parent().unwrap_or(file)
 }
 
-fn refuse_any(findings: Vec<String>) -> Result<(), Box<dyn Error + Send + Sync>> {
+fn refuse_any(findings: &[String]) -> Result<(), Box<dyn Error + Send + Sync>> {
     if findings.is_empty() {
         return Ok(());
     }
@@ -118,7 +118,7 @@ fn adopt(
         writer.set("user_version", i32::try_from(migrations.len())?)?;
         writer.state.migrations = migrations.iter().copied().map(hash_migration).collect();
     }
-    refuse_any(portability::findings(&writer.connection)?)?;
+    refuse_any(&portability::findings(&writer.connection)?)?;
     check(writer)?;
     let columns = portability::columns_with_other_times(&writer.connection)?;
     if !columns.is_empty() {

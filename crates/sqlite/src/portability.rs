@@ -71,7 +71,7 @@ fn check_objects(connection: &Connection, query: &str) -> Result<Vec<String>, Sq
     Ok(findings)
 }
 
-/// Tries what `ALTER TABLE` does to the whole schema. It reads that more strictly than a start does,
+/// Tries what `ALTER TABLE` does to the whole schema. It reads that more strictly than a start,
 /// so text in double quotes within one table would stop the renaming of any other.
 fn check_renames(connection: &Connection) -> Result<Vec<String>, SqlError> {
     const TRIAL: &str = "BEGIN; CREATE TABLE [quorate trial] (a);

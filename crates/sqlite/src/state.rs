@@ -38,7 +38,7 @@ pub(crate) struct State {
     /// its hash, which is the key.
     #[serde(skip)]
     pub(crate) plain_hashes: BTreeMap<u64, u64>,
-    /// From the third rules on: `true` once it has had a transaction, or a whole list of migrations.
+    /// From the third rules on: `true` after a transaction, or a whole list of migrations.
     #[serde(skip)]
     pub(crate) is_in_use: bool,
 }

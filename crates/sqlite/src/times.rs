@@ -119,7 +119,12 @@ fn date_of(days: i64) -> (i32, u8, u8) {
     let month = (5 * of_year + 2) / 153;
     let day = of_year - (153 * month + 2) / 5 + 1;
     let year = days.div_euclid(DAYS_PER_ERA) * 400 + year + i64::from(month >= 10);
-    (year as i32, ((month + 2) % 12 + 1) as u8, day as u8)
+    let month = (month + 2) % 12 + 1;
+    (
+        year as i32,
+        month.unsigned_abs() as u8,
+        day.unsigned_abs() as u8,
+    )
 }
 
 /// Returns the text from which a visitor of `chrono` makes the stored time. `None` if `V` is no

@@ -22,7 +22,7 @@ const LOW_LIMITS: Limits = Limits {
     growth: 100_000,
 };
 
-/// Everything that SQLite keeps in the header of a file, and so an import brings along.
+/// Settings that SQLite keeps in the header of a file, and that an import so brings along.
 const SETTINGS: [&str; 8] = [
     "",
     "PRAGMA auto_vacuum = FULL",

@@ -262,7 +262,8 @@ fn import_refuses_what_fails_only_when_it_is_used() {
             "`RENAME` would fail",
         ),
         (
-            "CREATE TABLE dbstat (a, b); INSERT INTO dbstat VALUES (zeroblob(16777200), zeroblob(20))",
+            "CREATE TABLE dbstat (a, b);
+             INSERT INTO dbstat VALUES (zeroblob(16777200), zeroblob(20))",
             "\"dbstat\" has a row of more than 16 MiB",
         ),
         (

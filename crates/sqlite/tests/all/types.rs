@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::ops::Range;
 
 use chrono::{DateTime, FixedOffset, NaiveDateTime, Utc};
 use quorate::ClusterMachine;
@@ -46,6 +47,10 @@ where
 {
     let output = select(copies, "SELECT ? AS a", vec![value.clone().into()]);
     assert_reads(&output, value);
+}
+
+fn within(rng: &mut Rng, range: Range<i64>) -> i64 {
+    range.start + rng.next().cast_signed().rem_euclid(range.end - range.start)
 }
 
 fn text(rng: &mut Rng) -> String {
@@ -106,8 +111,8 @@ async fn each_type_reads_what_it_has_bound() {
         round_trip(copies, &Json::new(document(rng, 3)));
 
         // From the year -9000 to 9000. For `chrono`, twenty times as far.
-        let seconds = rng.below(568_000_000_000) as i64 - 346_000_000_000;
-        let offset = (rng.below(2 * 1439) as i32 - 1439) * 60;
+        let seconds = within(rng, -346_000_000_000..222_000_000_000);
+        let offset = within(rng, -1439..1440) as i32 * 60;
         for seconds in [seconds, seconds * 20] {
             let utc = DateTime::from_timestamp(seconds, nanos(rng)).unwrap();
             let zone = FixedOffset::east_opt(offset).unwrap();
@@ -133,7 +138,7 @@ async fn times_are_read_as_sqlite_and_sqlx_write_them() {
     let rng = &mut Rng(0);
     for _ in 0..100 {
         // From the year 1 to 9000.
-        let millis = rng.below(284_000_000_000_000) as i64 - 62_135_000_000_000;
+        let millis = within(rng, -62_135_000_000_000..222_000_000_000_000);
         for (sql, unit, is_utc) in [
             ("datetime(t)", 1000, true),
             ("datetime(t, 'subsec')", 1, true),
