@@ -56,7 +56,10 @@ impl Member {
             limits: Limits::default(),
             allow_faults,
         };
-        let server = Server::bind("127.0.0.1:0", server).await.unwrap();
+        Self::serve_with(Server::bind("127.0.0.1:0", server).await.unwrap(), node)
+    }
+
+    pub(crate) fn serve_with(server: Server, node: Node<KvStore>) -> Self {
         let address = server.local_addr().unwrap();
         let (close, closing) = watch::channel(false);
         tokio::spawn(server.serve(node.clone(), closing));

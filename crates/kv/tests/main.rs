@@ -6,6 +6,8 @@ mod bounded;
 #[cfg(feature = "server")]
 mod cluster;
 #[cfg(feature = "server")]
+mod embedded;
+#[cfg(feature = "server")]
 mod expiry;
 #[cfg(feature = "server")]
 mod foreign_client;

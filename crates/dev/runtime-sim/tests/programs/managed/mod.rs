@@ -2,6 +2,7 @@
 
 mod admission;
 mod backups;
+mod catalog;
 mod clients;
 mod failures;
 mod halts;
