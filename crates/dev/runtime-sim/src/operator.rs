@@ -8,6 +8,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use quorate::core::{Protocol, ReplicationMode};
+use quorate::simulation::internals::has_older_catalog;
 use quorate::simulation::{Outcome, elapsed};
 use quorate::{
     Applied, Client, Cluster, ClusterError, Health, LogSpec, NodeId, Policy, ReadCopies, ReadLevel,
@@ -178,8 +179,10 @@ impl Operator {
         let before = self.cluster.health().await;
         self.order(name, None, self.cluster.drop(name)).await?;
         let running = running.iter().filter_map(Weak::upgrade);
+        // A host that is cut off from the catalog's leader cannot get the catalog. Its peers tell it
+        // which copies to close.
         let unaware: Vec<_> = running
-            .filter(|host| host.catalog().find(name).is_some())
+            .filter(|host| host.catalog().find(name).is_some() && !has_older_catalog(host))
             .map(|host| host.id())
             .collect();
         let after = self.cluster.health().await;

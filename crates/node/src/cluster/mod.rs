@@ -210,6 +210,12 @@ impl Cluster {
         Arc::clone(&self.0.front.view.borrow().catalog)
     }
 
+    /// Returns `true` if this host obeys drops or moves that [its catalog](Self::catalog) lacks.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn has_older_catalog(&self) -> bool {
+        self.0.front.view.borrow().is_outdated
+    }
+
     /// Returns the health of the cluster, as this host sees it. It needs no quorum.
     ///
     /// # Cancel safety

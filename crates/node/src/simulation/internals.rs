@@ -40,6 +40,11 @@ pub fn expect_panic(text: &'static str) {
     EXPECTED_PANIC.set(Some(text));
 }
 
+/// Returns `true` if a host obeys drops or moves that its catalog lacks.
+pub fn has_older_catalog(host: &Cluster) -> bool {
+    host.has_older_catalog()
+}
+
 /// Shuts a host down so that its next start has to read snapshots.
 ///
 /// # Cancel safety
