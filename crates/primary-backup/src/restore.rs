@@ -345,3 +345,28 @@ impl State {
     /// Enough for appends that were in flight or arrive twice, and for answers that are lost.
     const HINTS: u8 = 8;
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_later_of_two_spare_snapshots_with_one_end_is_kept() {
+        let mut state = State::default();
+        for checksum in [1, 2] {
+            let meta = SnapshotMeta {
+                position: Position(5),
+                epoch: Epoch::default(),
+                bytes: 9,
+                checksum,
+            };
+            state.seek(&Offer {
+                meta,
+                lost: false,
+                configured: None,
+            });
+            state.keep(meta);
+            assert_eq!(state.spare.as_ref().map(|spare| spare.meta), Some(meta));
+        }
+    }
+}

@@ -50,8 +50,17 @@ each_log!(catching_up);
 #[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn members_catch_up_after_forced_promotions() {
     let protocol = quorate_sim::protocols::PRIMARY_BACKUP_LEVELS;
-    for seed in [3_647_860_150, 3_647_860_286] {
+    for (seed, state) in [
+        (
+            3_647_860_150,
+            "no promotion was forced while members caught up",
+        ),
+        (
+            3_647_860_286,
+            "a promotion was forced to undo another while members caught up",
+        ),
+    ] {
         let plan = protocol.draw(seed, &Options::default());
-        assert_eq!(protocol.run(&plan, false).violation, None, "seed {seed}");
+        crate::assert_reaches(&protocol, &plan, state);
     }
 }

@@ -48,7 +48,7 @@ fn multi_paxos_holds_in_every_order_of_two_bids_a_proposal_and_a_crash() {
     holds(&model, &bound(&[1, 2], 1, 1));
 }
 
-/// `cargo xtask ci --all` runs the other bounds.
+/// `cargo xtask ci --release` runs the other bounds.
 #[test]
 #[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn smallest_bounds_of_early_commit_and_members_hold() {

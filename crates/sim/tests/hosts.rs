@@ -3,23 +3,17 @@
 use quorate_sim::Options;
 use quorate_sim::protocols::{AnyProtocol, HOSTS};
 
-#[track_caller]
-fn assert_passes(seed: u64) {
-    let plan = HOSTS.draw(seed, &Options::default());
-    assert_eq!(HOSTS.run(&plan, false).violation, None);
-}
-
-#[test]
-#[ignore = "long: `cargo xtask ci` runs it optimised"]
-fn a_new_directory_does_not_rely_on_an_older_copy_of_its_peer() {
-    assert_passes(77_002_095);
-    assert_passes(77_002_948);
-}
+use crate::assert_reaches;
 
 #[test]
 #[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_follower_may_rest_between_two_ballots_of_one_election() {
-    assert_passes(77_005_451);
+    let plan = HOSTS.draw(77_005_451, &Options::default());
+    assert_reaches(
+        &HOSTS,
+        &plan,
+        "a log rested between two ballots of one election",
+    );
 }
 
 #[test]

@@ -1,5 +1,8 @@
 //! Tests of the simulator with the protocols of this workspace.
 
+use quorate_sim::ExtendedPlan;
+use quorate_sim::protocols::AnyProtocol;
+
 /// Expands `$each!(name, protocol)` for each protocol.
 macro_rules! each_log {
     ($each:ident) => {
@@ -23,3 +26,16 @@ mod replay;
 mod rest;
 mod upgrade;
 mod vouching;
+
+/// Checks that the run of a drawn plan passes, and that it reaches the state that its test is about.
+/// Any change of the code can give a seed another run, which would pass without testing anything.
+#[track_caller]
+fn assert_reaches(protocol: &dyn AnyProtocol, plan: &ExtendedPlan, state: &str) {
+    let report = protocol.run(plan, false);
+    assert_eq!(report.violation, None);
+    assert!(
+        report.marks.contains(state),
+        "seed {} no longer reaches the state \"{state}\": find one that does, or script the test",
+        report.seed
+    );
+}

@@ -669,3 +669,22 @@ fn the_rate_of_commands_leaves_out_what_a_copy_catches_up_on() {
     });
     assert_eq!(rates, [0, 0, 20, 20, 0]);
 }
+
+#[test]
+fn a_paxos_copy_in_memory_is_stranded_unless_it_knows_that_the_move_of_its_peer_is_chosen() {
+    for (protocol, is_stranded) in [("raft", false), ("paxos", true)] {
+        // It has the entry of a move, which is not in force yet.
+        let mut copy = running(HISTORY, &[1, 2], 1);
+        copy.log.as_mut().expect("it runs").status.last = Position(5);
+        let mut bench = Bench::new(Some(copy), |log| {
+            log.policy = protocol.parse().expect("a policy");
+            log.policy.durability = Durability::Memory;
+            log.hosts.push(NodeId(2));
+        });
+        let peer = bench.report.insert(report(Condition::Whole));
+        peer.copies.entry(COPY).or_default().stranded_at = Some(Position(5));
+        bench.run(2);
+        let own = bench.keeper.heard.copy(NodeId(1), COPY).expect("it runs");
+        assert_eq!(own.stranded_at.is_some(), is_stranded, "{protocol}");
+    }
+}

@@ -7,7 +7,7 @@ use quorate_core::{Configuration, Epoch, Position, Timestamp};
 use super::*;
 use crate::planner::Planner;
 use crate::report::{CopyReport, Details, Lead, Pace, Phase, Progress, Stall};
-use crate::{HostRecord, LogId, LogSpec, Order};
+use crate::{HostRecord, LogId, LogSpec, Order, ReadCopies};
 
 const COPY: CopyId = CopyId::new(LogId::new(1), 0);
 
@@ -475,4 +475,99 @@ fn a_catalog_whose_other_hosts_are_empty_needs_a_new_cluster() {
         step.contains("of host 3,") && step.contains("new cluster"),
         "{step}"
     );
+}
+
+/// Returns the reason for which the log misses a goal.
+fn reason(bench: &mut Bench, goal: crate::Goal) -> String {
+    let mut unmet = bench.health().logs.swap_remove(0).unmet.into_iter();
+    let found = unmet.find(|unmet| unmet.goal == goal);
+    found.expect("the goal is missed").why
+}
+
+#[test]
+fn the_health_names_the_dead_host_that_has_the_backup_of_a_restore() {
+    let mut bench = Bench::new(&[1, 2, 3]);
+    bench.order(Order::Create {
+        name: "restored".to_owned(),
+        kind: "k".to_owned(),
+        spec: LogSpec::default(),
+        restorer: Some(NodeId(5)),
+    });
+    let names_host = |bench: &mut Bench| {
+        let health = bench.health();
+        let outage = health.logs[1].outage().expect("it does not serve yet");
+        outage.contains("host 5 has its backup, and is silent")
+    };
+    assert!(!names_host(&mut bench));
+    bench.reports.remove(&5);
+    bench.run(10);
+    assert!(names_host(&mut bench));
+}
+
+#[test]
+fn the_health_says_why_a_log_keeps_a_copy_too_many() {
+    let mut bench = Bench::new(&[1, 2, 3, 4]);
+    // The copy that has to go is live, and one that stays is not.
+    bench.order(Order::Host(NodeId(4), crate::HostState::Draining));
+    bench.progress(3, COPY).pace = Pace::CatchingUp;
+    assert!(bench.run(10).is_empty());
+    let why = reason(&mut bench, crate::Goal::Copies);
+    let expected = "it has 4 copies, not 3, but waits until all are live";
+    assert!(why.contains(expected), "{why}");
+}
+
+#[test]
+fn the_health_says_why_a_silent_read_copy_is_not_replaced() {
+    for (silent, is_braked) in [(&[4][..], false), (&[4, 3], true)] {
+        let mut bench = Bench::new(&[1, 2, 5]);
+        bench.order(Order::Upgrade);
+        bench.order(Order::ReadCopies {
+            log: COPY.log,
+            wanted: ReadCopies::default().anywhere(1),
+            is_first: false,
+        });
+        bench.order(Order::Readers {
+            log: COPY.log,
+            after: 0,
+            hosts: ids(&[4]),
+        });
+        bench.reports.retain(|host, _| !silent.contains(host));
+        bench.run(10);
+        let why = reason(&mut bench, crate::Goal::ReadCopies);
+        assert_eq!(why.contains("none is replaced"), is_braked, "{why}");
+    }
+}
+
+#[test]
+fn deleted_copies_do_not_make_their_host_count_as_down() {
+    let mut bench = Bench::new(&[1, 2, 3]);
+    for run in 1..=4 {
+        bench.report(3).run = run;
+        bench.run(2);
+    }
+    assert!(bench.heard.is_down(NodeId(3)), "it is in a crash loop");
+    let copies = &mut bench.report(3).copies;
+    copies.remove(&COPY);
+    copies.insert(CopyId::new(LogId::new(2), 0), live(false));
+    bench.run(1);
+    assert!(bench.heard.is_in_crash_loop(NodeId(3), COPY));
+    assert!(!bench.heard.is_down(NodeId(3)));
+}
+
+#[test]
+fn a_log_whose_only_host_dies_while_it_grows_moves_on_without_that_host() {
+    let mut bench = Bench::new(&[5]);
+    let first = bench.run(5).remove(0);
+    // The move was undone in the catalog, but its new hosts had become voters.
+    bench.reports.remove(&5);
+    for host in first.iter().filter(|host| **host != 5) {
+        let leads = *host == first[0];
+        bench.report(*host).copies.insert(COPY, live(leads));
+    }
+    bench.run(310);
+    let later = bench.run(200);
+    assert!(!later.is_empty());
+    for hosts in later {
+        assert!(hosts.len() == 3 && !hosts.contains(&5), "{hosts:?}");
+    }
 }

@@ -1,6 +1,7 @@
 //! Starts and meetings that simulated runs lack: wrong settings, older releases and backups.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod founding;
 mod joining;
 mod older;
 mod sessions;

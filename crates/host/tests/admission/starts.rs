@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use quorate_core::{
-    ApplyContext, DiskState, Durability, Life, MalformedSnapshot, NodeId, Position, ReplicaConfig,
-    ReplicatedLog, Restored, Restorer, StateMachine,
+    ApplyContext, Clock, DiskState, Durability, Instant, Life, MalformedSnapshot, NodeId,
+    Participation, Position, ReplicaConfig, ReplicaMessage, ReplicatedLog, Restored, Restorer,
+    SenderInfo, StateMachine, Timestamp,
 };
 use quorate_host::{Ending, Failure, RecoveryError, Store, StoredHistory, repair};
 use quorate_journal::{DiskFault, HistoryFile, JournalError, Keep, MemDisk, inspect};
@@ -192,4 +193,34 @@ fn a_state_on_disk_needs_a_journal_and_a_readable_note() {
     assert!(loads(Durability::Fsync, None));
     assert!(!loads(Durability::Memory, None));
     assert!(!loads(Durability::Fsync, Some("?".into())));
+}
+
+#[test]
+fn restarted_founders_of_a_log_in_memory_wait_if_a_catalog_can_begin_it_again() {
+    for (has_catalog, expected) in [
+        (false, Participation::LastResort),
+        (true, Participation::Excluded),
+    ] {
+        let member = Member::with(1, THREE, |settings| {
+            settings.journal.durability = Durability::Memory;
+            settings.has_catalog = has_catalog;
+        });
+        let mut replica = member.running.unwrap().replica;
+        let clock = Clock {
+            now: Instant::ZERO,
+            wall: Timestamp::ZERO,
+        };
+        // A second founder has restarted, so the third is no quorum.
+        let mut info = SenderInfo::default();
+        info.life = Some(Life(9));
+        info.returning = true;
+        info.met_former = true;
+        let message = ReplicaMessage::Seek {
+            sought: Position::ZERO,
+        };
+        let mut out = Vec::new();
+        replica.receive(clock, NodeId(2), (message, info), &mut out);
+        replica.flush(clock, &mut out);
+        assert_eq!(replica.participation(), expected);
+    }
 }

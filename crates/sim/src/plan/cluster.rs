@@ -115,14 +115,8 @@ const FOUNDING: u64 = 6_500;
 
 /// Returns `true` if the scenes of a seed overlap, and its keepers have delays.
 const fn overlaps(seed: u64) -> bool {
-    match seed {
-        // CI runs these seeds. The scoreboard of the mutants relies on the two exceptions, and on
-        // other seeds below 5,000.
-        300..360 => !matches!(seed, 307 | 338),
-        _ if seed < 10_000 => seed >= 5_000,
-        // A single scene can expect more, for example that nothing moves.
-        _ => !seed.is_multiple_of(3),
-    }
+    // The others have a single scene, which can expect more: for example, that nothing moves.
+    !seed.is_multiple_of(3)
 }
 
 impl ExtendedPlan {

@@ -48,6 +48,7 @@ fn switchable(policy: Policy) -> &'static dyn LogType {
 /// Rare states that a campaign of [`SWITCHES`] has to reach.
 const RARE_IN_SWITCHES: &[&str] = &[
     "a copy could not prove that it can be sealed",
+    "a copy fetched a generation that had no primary",
     "a copy fetched a later generation",
     "a copy started between two generations",
     "a disk was lost during a switch",

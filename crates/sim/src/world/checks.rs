@@ -257,6 +257,10 @@ impl World<'_> {
         }
         // A higher ballot of the same round belongs to the same election, which began before the rest.
         let is_deposed = rested_in.is_some_and(|epoch| status.epoch.round > epoch.round);
+        if !is_deposed && rested_in.is_some_and(|epoch| status.epoch > epoch) {
+            self.trace
+                .mark("a log rested between two ballots of one election");
+        }
         if is_deposed && std::mem::take(&mut history.leader_gives_way) {
             // A flood of another log can slow a leader's disk even without a fault.
             *rested_in = Some(status.epoch);

@@ -233,7 +233,15 @@ impl World<'_> {
         let mut kinds = self.extra.iter().map(|fault| &fault.kind);
         let damages = kinds.any(|kind| *kind == ExtraFaultKind::DamageSnapshots);
         let force = force && !(damages && operator.guarantee == Guarantee::LostByForce);
+        if force && is_calm {
+            self.trace
+                .mark("no promotion was forced while members caught up");
+        }
         let force = force && !is_calm;
+        if force && self.large_state.is_some_and(|large| large.is_awaited()) {
+            self.trace
+                .mark("a promotion was forced to undo another while members caught up");
+        }
         let forced = force.then(|| targets[operator.rng.below(targets.len() as u64) as usize]);
         let voters = voting.iter().fold(0, |all, member| all | 1 << member);
         let dead_end = !led && in_need && voters & !operator.barred() == 0;

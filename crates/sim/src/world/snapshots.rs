@@ -151,6 +151,10 @@ impl World<'_> {
         self.running_mut(at).own_seal = None;
         if self.running(at).state.sealing.generation.is_retired {
             self.trace.mark("a copy fetched a later generation");
+            if self.lacks_primary(at.log) {
+                self.trace
+                    .mark("a copy fetched a generation that had no primary");
+            }
         }
         if let Some(history) = self.history_mut(at) {
             history.checkers.on_fetched(at.host, snapshot.position);

@@ -314,3 +314,42 @@ fn a_late_host_begins_no_change_that_needs_a_silent_voter() {
         }
     }
 }
+
+#[test]
+fn a_preferred_host_of_an_older_release_leads_again_after_a_cut() {
+    let setup = Setup {
+        older: Some(2),
+        ..Setup::default()
+    };
+    let mut hosts = Hosts::founded("raft", setup);
+    hosts.pass(100);
+    let prefer = Change::Prefer(IDS[2], 2);
+    hosts.all[0].ask(Request::Reconfigure(Ticket(1), prefer));
+    hosts.within(60_000, |hosts| hosts[2].leads());
+    hosts.isolate(2);
+    hosts.pass(20_000);
+    let rests = |host: &Host| host.leads() && host.replica().is_vouched_for();
+    assert!(hosts.all[..2].iter().any(rests));
+    hosts.cut.clear();
+    hosts.within(60_000, |hosts| hosts[2].leads());
+}
+
+#[test]
+fn a_follower_learns_a_lost_commit_index_although_it_keeps_reading() {
+    for policy in ELECTED {
+        let mut hosts = Hosts::idle(policy);
+        hosts.all[0].write();
+        hosts.pass(1);
+        hosts.cut = vec![(0, 2)];
+        hosts.pass(10);
+        let status = hosts.all[2].replica().status();
+        assert!(status.committed < status.last);
+        hosts.cut.clear();
+        for ticket in 0..20 {
+            let level = ReadLevel::Linearizable.into();
+            hosts.all[2].ask(Request::Read(Ticket(ticket), level));
+            hosts.pass(50);
+        }
+        assert_eq!(hosts.all[2].replica().machine().count, 1);
+    }
+}

@@ -1,7 +1,7 @@
 //! Tests of the end of restores, and of the upgrade that they need.
 
 use super::*;
-use crate::report::Details;
+use crate::report::{Details, Lead, Pace, Progress};
 
 const NEW: CopyId = CopyId::new(LogId::new(2), 0);
 
@@ -49,6 +49,33 @@ fn restore_is_given_up_if_its_host_is_dead_or_has_lost_the_copy_but_not_if_it_is
         Ok(0)
     );
     assert_eq!(seconds_until_cancelled(lost, &reports), Some(320));
+}
+
+#[test]
+fn restore_is_given_up_if_its_primary_has_lost_its_quorum() {
+    for (is_blocked, seconds) in [(false, None), (true, Some(320))] {
+        let mut bench = restoring();
+        let born = bench.catalog.apply(Timestamp::ZERO, Order::Born(NEW, 8));
+        assert_eq!(born, Ok(0));
+        let lead = Lead {
+            is_blocked,
+            ..Lead::default()
+        };
+        let progress = Progress {
+            pace: Pace::CatchingUp,
+            lead: Some(lead),
+            ..Progress::default()
+        };
+        let primary = CopyReport {
+            condition: Condition::Whole,
+            leads: true,
+            progress: Some(progress),
+            ..CopyReport::default()
+        };
+        let mut reports = bench.reports();
+        reports[2].copies.insert(NEW, primary);
+        assert_eq!(seconds_until_cancelled(bench, &reports), seconds);
+    }
 }
 
 #[test]

@@ -356,7 +356,16 @@ impl World<'_> {
             self.last_live(host, cluster.indexes[&copy])
                 .is_some_and(|at| was_recent(copy.log, at))
         };
-        for event in cluster.restores.check_names(former, truth, was_live)? {
+        let mut events = cluster.restores.check_names(former, truth, was_live)?;
+        let mut releases = cluster.restores.releases.iter();
+        let is_late = releases.any(|(id, proposed)| {
+            let is_restoring = |catalog: &Catalog| Some(catalog.logs.get(id)?.is_restoring);
+            is_restoring(former) == Some(true)
+                && is_restoring(truth) == Some(false)
+                && !self.is_recent(*proposed)
+        });
+        events.extend(is_late.then_some("a release waited long for a quorum"));
+        for event in events {
             self.trace.mark(event);
         }
         Ok(())

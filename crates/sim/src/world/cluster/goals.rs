@@ -181,6 +181,13 @@ impl World<'_> {
         known.is_some_and(|log| log.history.is_none() || log.is_restoring) && self.is_stranded(0)
     }
 
+    /// Returns `true` if the catalog of a running host has a log that is being restored.
+    pub(super) fn knows_of_a_restore(&self) -> bool {
+        let drivers = self.hosts.iter().filter_map(|host| host.driver.as_ref());
+        let mut logs = drivers.flat_map(|driver| driver.keeper.catalog().all_logs());
+        logs.any(|(_, log)| log.is_restoring && log.history.is_some())
+    }
+
     fn lacks_hosts(&self, log: &Log) -> bool {
         let usable = self.usable();
         usable.len() < log.copies.into()

@@ -267,6 +267,13 @@ impl<'a> World<'a> {
         (self.managed.as_ref()).is_none_or(|it| it.logs[log].policy.write_ack != WriteAck::Quorum)
     }
 
+    /// Returns `true` if a log of a cluster runs primary-backup by now, and no copy leads it.
+    pub(super) fn lacks_primary(&self, log: usize) -> bool {
+        self.managed.as_ref().is_some_and(|cluster| {
+            !cluster.logs[log].policy.protocol.is_consensus() && self.leader_of(log).is_none()
+        })
+    }
+
     fn at_of(&self, host: usize, copy: CopyId) -> Option<At> {
         let log = *self.cluster().indexes.get(&copy)?;
         Some(At { host, log })

@@ -379,6 +379,7 @@ impl World<'_> {
         // The wait before a replacement begins anew when the brake ends, so the time limit does, too.
         let is_braked = self.may_be_braked();
         if std::mem::replace(&mut self.script().was_braked, is_braked) && !is_braked {
+            self.trace.mark("the brake ended by itself");
             self.script().track.began = self.now;
         }
         let epoch = self
@@ -558,6 +559,10 @@ impl World<'_> {
     }
 
     fn serve_logs(&mut self) -> Result<(), String> {
+        if self.is_stranded(0) && self.knows_of_a_restore() {
+            self.trace
+                .mark("the catalog lost its quorum during a restore");
+        }
         let (truth, mut owing) = (Arc::clone(&self.cluster().truth), Vec::new());
         let is_off = |host: &NodeId| self.cluster().places[index(*host)].is_off;
         let takes_entries = |host: &NodeId| {
