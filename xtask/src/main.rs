@@ -2,13 +2,12 @@
 //!
 //! This program only builds what a command needs, and starts it. Everybody who tries Quorate compiles it first: keep it small.
 
+mod checked;
 #[cfg(unix)]
 mod ci;
 #[cfg(unix)]
 mod lab;
 mod long_tests;
-#[cfg(unix)]
-mod needs;
 #[cfg_attr(windows, path = "process_windows.rs")]
 mod process;
 mod run;
@@ -32,7 +31,7 @@ Commands:
   overload    Asks three times as much of a cluster of real processes as it can do, and shows how it fares before, meanwhile and after
   cluster     Starts and stops a cluster that stays up, and does to its members what can happen to them
   upgrade     Updates a cluster under load from each earlier version to this one, member by member, and back
-  ci          Run the checks that each change needs, step by step; with `--all` also the slow ones
+  ci          Run the checks that each change needs, or those of a further tier: `cargo xtask ci --help`
   long-tests  Run the long tests, most of them on real processes; a word selects them by name or file
   cross       Check that the workspace compiles for macOS, Windows, WebAssembly and bare metal
   wine        Run the tests of journal and node as Windows programs under Wine; arguments select others
@@ -49,9 +48,6 @@ Commands:
 ";
 /// A copy of the lab's text, so that nobody waits for its build. A test of the lab compares the two.
 const DEMO_HELP: &str = include_str!("demo_help.txt");
-const UPGRADE: &str =
-    "test --package quorate-kv --test operations upgrade -- --ignored --nocapture";
-const UPGRADE_LIBRARY: &str = "test --package quorate --test upgrade -- --ignored --nocapture";
 /// The hosts of these demos are programs on the library, which the lab does not link. Without
 /// optimisation, they would overload a small machine.
 const LIBRARY_DEMO: &str = "run --release --package quorate --features metrics --example";
@@ -122,10 +118,14 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
             run::script("wine", arguments)?
         }
         #[cfg(unix)]
-        "ci" if arguments.is_empty() || arguments == ["--all"] => {
-            ci::run(!arguments.is_empty()).map(|()| true)?
+        "ci" => {
+            let words: Vec<_> = arguments
+                .iter()
+                .map(|word| word.to_string_lossy())
+                .collect();
+            return ci::run(&words.iter().map(AsRef::as_ref).collect::<Vec<_>>());
         }
-        "ci" | "cross" | "wine" | "tidy" | "loom" | "upgrade" | "counts" | "semver"
+        "cross" | "wine" | "tidy" | "loom" | "upgrade" | "counts" | "semver"
             if !arguments.is_empty() =>
         {
             return Ok(explain(&verb, &arguments[0].to_string_lossy()));
@@ -133,7 +133,7 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
         "cross" => run::script("cross", &[])?,
         "tidy" => run::run("run --quiet --package xtask --example tidy")?,
         "loom" => run::loom()?,
-        "upgrade" => run::run(UPGRADE_LIBRARY)? && run::run(UPGRADE)?,
+        "upgrade" => run::run(&run::upgrade_line("are_updated_from"))?,
         "counts" => run::run(COUNTS)?,
         "semver" => run::semver()?,
         _ => return Ok(refuse_verb(&verb)),

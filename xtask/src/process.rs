@@ -7,13 +7,13 @@ use std::process::{Command, ExitStatus, exit};
 use std::sync::atomic::{AtomicI32, Ordering};
 
 /// The process groups of the running children; 0 if there is none.
-static GROUPS: [AtomicI32; 4] = [const { AtomicI32::new(0) }; 4];
+static GROUPS: [AtomicI32; 3] = [const { AtomicI32::new(0) }; 3];
 /// The signal that asked this process to end; 0 if none did.
 static SIGNAL: AtomicI32 = AtomicI32::new(0);
 
 /// Runs `command` to its end, in a process group of its own.
 ///
-/// Three more commands may run [beside](run_beside) it. When SIGINT, SIGTERM or SIGHUP asks this process to end, all groups are killed, and this
+/// Two more commands may run [beside](run_beside) it. When SIGINT, SIGTERM or SIGHUP asks this process to end, all groups are killed, and this
 /// process exits with the code by which shells report that signal. When this process is killed, Linux kills the children.
 ///
 /// # Errors
@@ -37,7 +37,7 @@ fn set_blocking(file: &impl AsRawFd) {
 }
 
 /// Runs `command` as [`run`] does, but at the lowest priority, and on another thread than that.
-/// `lane` is 1, 2 or 3; each runs one command at a time.
+/// `lane` is 1 or 2; each runs one command at a time.
 ///
 /// # Errors
 /// If the program cannot be started.

@@ -5,44 +5,47 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::process;
 use crate::workspace::{cargo, command, root};
+use crate::{checked, process};
 
-/// Selects the simulation of the runtime. It has a directory of its own, because its flags change every crate.
-pub(crate) const SEEDED_BUILD: &str =
-    "--release --package quorate-runtime-sim --target-dir target/seeded";
-/// Only with these flags does tokio take a seed.
-pub(crate) const SEEDED_FLAGS: &str = "--cfg tokio_unstable";
-
-/// Runs an example of the simulator's crate, optimised. Returns `true` if it succeeded.
+/// Runs an example of the simulator's crate, in the checked build. Returns `true` if it succeeded.
 pub(crate) fn example(name: &str, arguments: &[OsString]) -> Result<bool> {
-    let mut command = cargo();
-    command
-        .args(["run", "--release", "--quiet", "--package", "quorate-sim"])
-        .args(["--example", name, "--"])
-        .args(arguments);
-    succeeds(command)
+    simulator(["--example", name], &format!("examples/{name}"), arguments)
 }
 
-/// Runs the simulator that has the log which the arguments name, optimised. Returns `true` if it succeeded.
+/// Runs the simulator that has the log which the arguments name. Returns `true` if it succeeded.
 pub(crate) fn sim(arguments: &[OsString]) -> Result<bool> {
     let names = |log: &str| {
         let flag = format!("--log={log}");
         arguments.iter().any(|word| word == log || *word == *flag)
     };
-    let mut command = cargo();
-    command.args(["run", "--quiet"]);
-    if names("runtime") {
-        command
-            .args(SEEDED_BUILD.split(' '))
-            .env("RUSTFLAGS", SEEDED_FLAGS);
+    let name = if names("runtime") {
+        "quorate-runtime-sim"
     } else if names("shards") {
-        command.args(["--release", "--package", "quorate-shard-sim"]);
+        "quorate-shard-sim"
     } else {
         return example("sim", arguments);
+    };
+    simulator(["--bin", name], name, arguments)
+}
+
+/// Builds the `target` of the checked build, and runs the program at `path` there.
+fn simulator(target: [&str; 2], path: &str, arguments: &[OsString]) -> Result<bool> {
+    let mut build = checked::cargo("build");
+    build.arg("--quiet").args(target);
+    if !succeeds(build)? {
+        return Ok(false);
     }
-    command.arg("--").args(arguments);
-    succeeds(command)
+    let mut program = command(checked::program(path)?);
+    program.current_dir(root()).args(arguments);
+    let status = process::run(program).with_context(|| format!("cannot start {path}"))?;
+    Ok(status.success())
+}
+
+/// Returns cargo's command line for the tests of upgrades that have `filter` in their names.
+pub(crate) fn upgrade_line(filter: &str) -> String {
+    // With the whole workspace, they share the build of `cargo test`.
+    format!("test --workspace --test upgrade --test operations {filter} -- --ignored --nocapture")
 }
 
 /// Runs a command of `quorate-netsim`, with these flags for cargo. Returns `true` if it succeeded.

@@ -39,7 +39,6 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
 ///
 /// # Errors
 /// If the system does not say where this program is.
-#[cfg(unix)]
 pub(crate) fn target() -> anyhow::Result<PathBuf> {
     use anyhow::Context;
 

@@ -5,13 +5,14 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::io;
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::time::Instant;
 
 use clap::Parser;
-use quorate_sim::mutants::{Fate, Mutant, Workshop, renewed_with_ci};
+use quorate_sim::mutants::{Fate, Mutant, Workshop, renewed_at_commit};
 
 /// Runs the mutants of this crate.
 #[derive(Parser)]
@@ -34,6 +35,9 @@ struct Arguments {
     /// Write each result to the table in crates/sim/mutants/README.md. Other rows stay.
     #[arg(long)]
     write: bool,
+    /// File with the names of the mutants that were found so far, which are not run again.
+    #[arg(long, hide = true)]
+    resume: Option<PathBuf>,
     /// Only check that every patch applies.
     #[arg(long)]
     check: bool,
@@ -58,6 +62,10 @@ fn main() -> io::Result<ExitCode> {
     if arguments.check {
         return check(&workshop, &wanted);
     }
+    let earlier = arguments.resume.as_ref().map(fs::read_to_string);
+    let earlier = earlier.and_then(Result::ok).unwrap_or_default();
+    wanted.retain(|mutant| !earlier.lines().any(|name| name == mutant.name));
+    let commit = commit(&workshop.source);
     let ci = arguments.ci.iter().filter_map(|it| it.split_once('='));
     let ci = ci.filter_map(|(log, seeds)| Some((log.to_owned(), seeds.parse().ok()?)));
     let (ci, document, mut fates) = (
@@ -75,11 +83,17 @@ fn main() -> io::Result<ExitCode> {
             "{done:>3}/{} {seconds:>4} s  {name:<52} {fate:?}",
             wanted.len()
         );
+        let is_found = matches!(fate, Fate::Killed { .. });
         fates.insert(name.clone(), fate);
         if arguments.write {
-            let text = renewed_with_ci(&std::fs::read_to_string(&document)?, &all, &fates, &ci);
+            let text = fs::read_to_string(&document)?;
+            let text = renewed_at_commit(&text, &all, &fates, &ci, &commit);
             let why = "crates/sim/mutants/README.md has no marks of a scoreboard";
-            std::fs::write(&document, text.ok_or_else(|| io::Error::other(why))?)?;
+            fs::write(&document, text.ok_or_else(|| io::Error::other(why))?)?;
+        }
+        if let Some(path) = arguments.resume.as_ref().filter(|_| is_found) {
+            let mut file = OpenOptions::new().create(true).append(true).open(path)?;
+            writeln!(file, "{name}")?;
         }
     }
     let found = fates
@@ -88,6 +102,18 @@ fn main() -> io::Result<ExitCode> {
         .count();
     println!("{found} of {} found", wanted.len());
     Ok(ExitCode::from(u8::from(found < wanted.len())))
+}
+
+/// Returns the commit of the source, with a `+` if that has further changes. Empty without git.
+fn commit(source: &Path) -> String {
+    let git = |line: &str| {
+        let mut command = Command::new("git");
+        let output = command.args(line.split(' ')).current_dir(source).output();
+        let printed = output.map(|output| output.stdout).unwrap_or_default();
+        String::from_utf8_lossy(&printed).trim().to_owned()
+    };
+    let has_changes = !git("status --porcelain -- . :!*.md").is_empty();
+    git("rev-parse --short=8 HEAD") + if has_changes { "+" } else { "" }
 }
 
 fn check(workshop: &Workshop, mutants: &[&Mutant]) -> io::Result<ExitCode> {

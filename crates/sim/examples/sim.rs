@@ -265,8 +265,11 @@ fn campaign(arguments: &Arguments, protocol: &dyn AnyProtocol) -> ExitCode {
     for failure in &summary.failures {
         println!("{}", told(failure, arguments, name, None));
     }
-    let failed = !summary.failures.is_empty() || (arguments.coverage && !missed.is_empty());
-    if failed {
+    let is_incomplete = arguments.coverage && !missed.is_empty();
+    if is_incomplete {
+        println!("FAILED: no seed has reached {} rare states", missed.len());
+    }
+    if is_incomplete || !summary.failures.is_empty() {
         ExitCode::FAILURE
     } else {
         ExitCode::SUCCESS

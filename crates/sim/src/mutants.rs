@@ -12,6 +12,8 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+#[doc(hidden)]
+pub use scoreboard::renewed_at_commit;
 pub use scoreboard::{renewed, renewed_with_ci};
 pub use workshop::{Fate, Workshop};
 

@@ -118,5 +118,8 @@ fn main() -> ExitCode {
         println!("{seeds:>8} seeds: {}", rare.text());
     }
     let is_incomplete = arguments.coverage && counts.values().any(|seeds| *seeds == 0);
+    if is_incomplete {
+        println!("FAILED: no seed has reached some of the rare states");
+    }
     ExitCode::from(u8::from(failures > 0 || is_incomplete))
 }

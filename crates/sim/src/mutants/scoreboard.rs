@@ -6,8 +6,8 @@ use super::{Fate, Mutant};
 
 const BEGINS: &str = "<!-- scoreboard: written by `cargo xtask mutants --write` -->\n";
 const ENDS: &str = "<!-- end of the scoreboard -->";
-const HEAD: &str = "| mutant | log | bug | reference | expected | killed by | after seeds | in CI |\n\
-                    |---|---|---|---|---|---|---|---|\n";
+const HEAD: &str = "| mutant | log | bug | reference | expected | killed by | after seeds | in CI | commit |\n\
+                    |---|---|---|---|---|---|---|---|---|\n";
 
 /// Returns `document` with a renewed table of `all` mutants. `None` if it has no marks for the table.
 ///
@@ -23,13 +23,25 @@ pub fn renewed_with_ci(
     fates: &BTreeMap<String, Fate>,
     ci: &BTreeMap<String, u64>,
 ) -> Option<String> {
+    renewed_at_commit(document, all, fates, ci, "")
+}
+
+/// Does the same as [`renewed_with_ci`], and names the commit at which the mutants have run.
+#[doc(hidden)]
+pub fn renewed_at_commit(
+    document: &str,
+    all: &[Mutant],
+    fates: &BTreeMap<String, Fate>,
+    ci: &BTreeMap<String, u64>,
+    commit: &str,
+) -> Option<String> {
     let (before, rest) = document.split_once(BEGINS)?;
     let (old, after) = rest.split_once(ENDS)?;
     let rows = all.iter().map(|mutant| {
         let known = || old.lines().find(|row| name(row) == Some(&*mutant.name));
         match fates.get(&mutant.name) {
-            Some(fate) => row(mutant, Some(fate), ci),
-            None => known().map_or_else(|| row(mutant, None, ci), |row| format!("{row}\n")),
+            Some(fate) => row(mutant, Some(fate), ci, commit),
+            None => known().map_or_else(|| row(mutant, None, ci, ""), |row| format!("{row}\n")),
         }
     });
     let table: String = rows.collect();
@@ -41,12 +53,13 @@ fn name(row: &str) -> Option<&str> {
     row.strip_prefix("| ")?.split(" |").next()
 }
 
-fn row(mutant: &Mutant, fate: Option<&Fate>, ci: &BTreeMap<String, u64>) -> String {
+fn row(mutant: &Mutant, fate: Option<&Fate>, ci: &BTreeMap<String, u64>, commit: &str) -> String {
     let in_ci = match (fate, mutant.log.split(' ').next(), ci.get(&mutant.log)) {
         (Some(Fate::Killed { .. }), Some("test"), _) => "by a test",
-        (Some(Fate::Killed { .. }), Some("explore"), _) => "with `--all`",
+        (Some(Fate::Killed { .. }), Some("explore"), _) => "with `--release`",
         (Some(Fate::Killed { after, .. }), _, Some(seeds)) if after <= seeds => "yes",
-        _ => "no",
+        (Some(_), ..) => "no",
+        (None, ..) => "",
     };
     let (by, after) = match fate {
         Some(Fate::Killed {
@@ -68,7 +81,9 @@ fn row(mutant: &Mutant, fate: Option<&Fate>, ci: &BTreeMap<String, u64>) -> Stri
         ..
     } = mutant;
     let log = log.split(" -p ").next().unwrap_or_default();
-    format!("| {name} | {log} | {bug} | {reference} | {caught_by} | {by} | {after} | {in_ci} |\n")
+    format!(
+        "| {name} | {log} | {bug} | {reference} | {caught_by} | {by} | {after} | {in_ci} | {commit} |\n"
+    )
 }
 
 #[cfg(test)]
@@ -96,9 +111,9 @@ mod tests {
         );
         let fates = BTreeMap::from([("judged".to_owned(), Fate::Survived)]);
         let renewed = renewed(&document, &all, &fates).expect("it has its marks");
-        let expected = "| judged | raft | B1 | none | R5 | **survived** |  | no |\n\
+        let expected = "| judged | raft | B1 | none | R5 | **survived** |  | no |  |\n\
                         | known | 3 |\n\
-                        | new | raft | B1 | none | R5 | **not run** |  | no |\n";
+                        | new | raft | B1 | none | R5 | **not run** |  |  |  |\n";
         assert_eq!(
             renewed,
             format!("before\n{BEGINS}{HEAD}{expected}{ENDS}\nafter\n")
@@ -109,14 +124,14 @@ mod tests {
     #[test]
     fn ci_finds_a_mutant_if_it_runs_enough_seeds() {
         let ci = BTreeMap::from([("raft".to_owned(), 8)]);
-        for (after, end) in [(8, "| 8 | yes |\n"), (9, "| 9 | no |\n")] {
+        for (after, end) in [(8, "| 8 | yes | abc |\n"), (9, "| 9 | no | abc |\n")] {
             let (seed, invariant) = (after - 1, String::new());
             let fate = Fate::Killed {
                 seed,
                 after,
                 invariant,
             };
-            assert!(row(&mutant("one"), Some(&fate), &ci).ends_with(end));
+            assert!(row(&mutant("one"), Some(&fate), &ci, "abc").ends_with(end));
         }
     }
 }

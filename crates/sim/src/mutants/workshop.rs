@@ -52,8 +52,6 @@ const LEFT_OUT: [&str; 2] = ["target", ".git"];
 
 /// File in the copy of `crates` with the names of the mutants that are behind the switch, in the order of their numbers.
 const INSERTED: &str = "crates/inserted-mutants";
-/// Selects the simulation of the runtime, whose flags would rebuild the other programs.
-const RUNTIME: &str = "quorate-runtime-sim --target-dir target/seeded";
 /// Root of the crate that gets the switch.
 const CORE: &str = "crates/core/src/lib.rs";
 
@@ -238,10 +236,10 @@ impl Workshop {
                     "explore" => ("quorate-sim --example explore", rest.to_owned()),
                     // It has a program of its own, because it needs `quorate-kv`.
                     "shards" => ("quorate-shard-sim", rest.to_owned()),
-                    "runtime" => (RUNTIME, rest.to_owned()),
+                    "runtime" => ("quorate-runtime-sim", rest.to_owned()),
                     _ => ("quorate-sim --example sim", format!("--log {log}")),
                 };
-                let selection = format!("--release -p {program}");
+                let selection = format!("--profile checked -p {program}");
                 (
                     format!("build {selection}"),
                     format!("run {selection} -- {arguments}"),
@@ -263,14 +261,8 @@ impl Workshop {
             .current_dir(&self.scratch)
             .args(line.split_whitespace());
         command.env("CARGO_TARGET_DIR", self.scratch.join("target"));
-        if line.contains(RUNTIME) {
-            // Only then does tokio take a seed.
-            command.env("RUSTFLAGS", "--cfg tokio_unstable");
-        }
-        command.envs([
-            ("CARGO_PROFILE_RELEASE_LTO", "off"),
-            ("CARGO_PROFILE_RELEASE_DEBUG", "0"),
-        ]);
+        // As in the checked build of `cargo xtask ci`. Only then does tokio take a seed.
+        command.env("RUSTFLAGS", "--cfg tokio_unstable");
         command
     }
 }

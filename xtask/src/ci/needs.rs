@@ -15,6 +15,7 @@ pub(crate) struct Need {
     too_old: &'static [&'static str],
 }
 
+pub(crate) const RUSTC: Need = Need::new("rustc", "rustc --version");
 pub(crate) const RUSTFMT: Need = Need::new("rustfmt", "cargo fmt --version");
 pub(crate) const CLIPPY: Need = Need::new("clippy", "cargo clippy --version");
 // Before, cargo looked in the registry for the workspace's own packages.
