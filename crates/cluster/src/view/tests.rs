@@ -508,7 +508,7 @@ fn the_health_names_the_dead_host_that_has_the_backup_of_a_restore() {
 fn the_health_says_why_a_log_keeps_a_copy_too_many() {
     let mut bench = Bench::new(&[1, 2, 3, 4]);
     // The copy that has to go is live, and one that stays is not.
-    bench.order(Order::Host(NodeId(4), crate::HostState::Draining));
+    bench.order(Order::Host(NodeId(4), HostState::Draining));
     bench.progress(3, COPY).pace = Pace::CatchingUp;
     assert!(bench.run(10).is_empty());
     let why = reason(&mut bench, crate::Goal::Copies);

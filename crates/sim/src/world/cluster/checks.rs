@@ -357,8 +357,8 @@ impl World<'_> {
                 .is_some_and(|at| was_recent(copy.log, at))
         };
         let mut events = cluster.restores.check_names(former, truth, was_live)?;
-        let mut releases = cluster.restores.releases.iter();
-        let is_late = releases.any(|(id, proposed)| {
+        let mut proposals = cluster.restores.releases.iter();
+        let is_late = proposals.any(|(id, proposed)| {
             let is_restoring = |catalog: &Catalog| Some(catalog.logs.get(id)?.is_restoring);
             is_restoring(former) == Some(true)
                 && is_restoring(truth) == Some(false)
