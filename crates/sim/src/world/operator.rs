@@ -19,6 +19,7 @@ use super::{At, Event, World, index};
 use crate::campaign::PROMOTIONS;
 use crate::checker::Verdict;
 use crate::rare::OLD_PRIMARY;
+use crate::trace::Trace;
 use crate::{ExtraFaultKind, Guarantee, Moment};
 
 /// Operator of one history. It knows members by their indices.
@@ -188,6 +189,18 @@ fn has_lacking_leader(shown: &[Sight<'_>]) -> bool {
         .any(|one| one.status.role == RoleKind::Leader && lacks(one))
 }
 
+/// Returns `true` if a promotion may be forced while members are given their time to catch up.
+///
+/// It can void every fetch, so it is a fault. None comes then, unless it may undo an earlier one.
+fn allows_force(may_undo: bool, trace: &mut Trace) -> bool {
+    trace.mark(if may_undo {
+        "a promotion was forced to undo another while members caught up"
+    } else {
+        "no promotion was forced while members caught up"
+    });
+    may_undo
+}
+
 impl World<'_> {
     pub(super) fn order_promotion(&mut self, at: At, force: bool) {
         self.after(Duration::ZERO, Event::Promote { at, force });
@@ -212,10 +225,8 @@ impl World<'_> {
         let shown = self.in_sight(history);
         let led = is_led(&shown) || !self.needs_promotions(self.histories[history].log);
         let voting = self.candidates(history, &shown);
-        // A forced promotion can void every fetch, so it is a fault. None comes while members are
-        // given their time to catch up, unless it may undo an earlier one.
-        let is_calm =
-            self.large_state.is_some_and(|large| large.is_awaited()) && !has_lacking_leader(&shown);
+        let is_catching_up = self.large_state.is_some_and(|large| large.is_awaited());
+        let may_undo = is_catching_up && has_lacking_leader(&shown);
         let (sight, places): (Vec<usize>, Vec<At>) =
             shown.iter().map(|one| (one.member, one.at)).unzip();
         let (in_need, one) = (self.phase != Phase::Faults, &mut self.histories[history]);
@@ -233,15 +244,7 @@ impl World<'_> {
         let mut kinds = self.extra.iter().map(|fault| &fault.kind);
         let damages = kinds.any(|kind| *kind == ExtraFaultKind::DamageSnapshots);
         let force = force && !(damages && operator.guarantee == Guarantee::LostByForce);
-        if force && is_calm {
-            self.trace
-                .mark("no promotion was forced while members caught up");
-        }
-        let force = force && !is_calm;
-        if force && self.large_state.is_some_and(|large| large.is_awaited()) {
-            self.trace
-                .mark("a promotion was forced to undo another while members caught up");
-        }
+        let force = force && (!is_catching_up || allows_force(may_undo, &mut self.trace));
         let forced = force.then(|| targets[operator.rng.below(targets.len() as u64) as usize]);
         let voters = voting.iter().fold(0, |all, member| all | 1 << member);
         let dead_end = !led && in_need && voters & !operator.barred() == 0;
