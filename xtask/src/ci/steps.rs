@@ -1,4 +1,4 @@
-//! The steps of all tiers, apart from those that run [seeds](super::seeds).
+//! The steps of all tiers, apart from those that run [seeds].
 
 use std::fs;
 
