@@ -149,18 +149,24 @@ async fn any_member_serves_any_command_and_sees_what_another_was_told(members: V
         assert_eq!(member.ask(&"INCR n\n".repeat(500)).await, expected);
         assert_eq!(member.ask("DEL n").await, ":1\r\n");
     }
-    // Equal positions, equal digests.
-    let applied = |member: &Member| member.node.status().borrow().applied;
-    until(|| {
-        members
-            .iter()
-            .all(|member| applied(member) == applied(&members[0]))
-    })
-    .await;
-    let mut states = Vec::new();
-    for member in &members {
-        states.push(member.node.digest().await.unwrap());
-    }
+    // A member may still apply an entry, also after its status has agreed with the others.
+    let at_one_index = async {
+        loop {
+            let mut states = Vec::new();
+            for member in &members {
+                states.push(member.node.digest().await.unwrap());
+            }
+            if states
+                .iter()
+                .all(|state| state.applied == states[0].applied)
+            {
+                return states;
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    let states = timeout(Duration::from_secs(20), at_one_index).await;
+    let states = states.expect("all members catch up");
     assert!(states.iter().all(|state| *state == states[0]), "{states:?}");
 }
 
