@@ -48,7 +48,7 @@ const IDLE_PRAGMAS: [&str; 22] = [
 /// Start of each output of `.dump`.
 const DUMP_HEAD: &str = "PRAGMA foreign_keys=OFF; BEGIN TRANSACTION;";
 
-/// What a migration has to pass.
+/// The checks that a migration has to pass.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Checks {
     Usual,

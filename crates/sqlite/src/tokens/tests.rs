@@ -12,7 +12,7 @@ use crate::stack::Stack;
 use crate::state::hash_plain_text;
 use crate::{Statement, Value, schema};
 
-/// What may stand between two tokens.
+/// Texts that may stand between two tokens.
 const GAPS: [&str; 9] = [
     " ",
     " ",
