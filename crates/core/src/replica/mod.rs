@@ -306,6 +306,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Fails every pending request, because the member stops.
     pub fn fail_pending(&mut self, out: &mut Effects<L, S>) {
         self.take_leave(out);
+        self.fail_requests(out);
+    }
+
+    /// Fails all pending requests of a member that goes on.
+    fn fail_requests(&mut self, out: &mut Effects<L, S>) {
         self.writes
             .abandon(|ticket, failure| out.push(Effect::Fail { ticket, failure }));
         self.reads

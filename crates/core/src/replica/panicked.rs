@@ -65,7 +65,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Goes back to the newest snapshot, or to the state before the first command. Pending requests fail. Returns `false` if
     /// neither is known any more.
     fn discard_state(&mut self, out: &mut Effects<L, S>) -> bool {
-        self.fail_pending(out);
+        self.fail_requests(out);
         self.backlog.clear();
         // Fetched entries would continue a state that is wrong, or run the command that has panicked.
         (self.snapshots.fetch).take_if(|fetch| !fetch.is_whole());

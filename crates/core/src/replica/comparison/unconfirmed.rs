@@ -30,7 +30,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if info.state == Some(StateDigest::WITHHELD) && is_empty && !self.is_unconfirmed() {
             self.await_confirmation();
             // Commands that wait for a leader would get their replies from the state in doubt.
-            self.fail_pending(out);
+            self.fail_requests(out);
         }
     }
 

@@ -136,7 +136,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     pub(crate) fn advance_time(&mut self, clock: Clock, out: &mut Effects<L, S>) {
         let time = self.log_time(clock);
         let waiting = self.leading.advance.is_some_and(|again| again > clock.now);
-        if !self.leads() || waiting || self.failed_command().is_some() {
+        if !self.leads() || waiting {
+            return;
+        } else if self.failed_command().is_some() {
+            // Nothing expires any more, and a deadline that stayed would keep the driver busy.
+            self.leading.advance = None;
             return;
         }
         let due = |at| at <= time && at > self.state.bookkeeping.time;
