@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    Change, Configuration, Generation, NodeId, Policy, Position, ReplicationMode, RoleKind,
+    Change, Configuration, Generation, Halted, NodeId, Policy, Position, ReplicationMode, RoleKind,
     SnapshotFetch, Status, TypedStateMachine,
 };
 use quorate_host::HistoryId;
@@ -41,6 +41,12 @@ pub struct CopyState {
     pub log: Option<LogState>,
     /// Reason for which it did not open, has ended, or applies no more commands.
     pub failure: Option<String>,
+    /// Command that keeps it from opening.
+    #[doc(hidden)]
+    pub halted: Option<Halted>,
+    /// Time for which its opening has been within one command.
+    #[doc(hidden)]
+    pub opening_stuck_for: Duration,
 }
 
 impl CopyState {

@@ -262,6 +262,15 @@ pub trait ReplicatedLog: Sized {
         None
     }
 
+    /// Returns the ballot in which the entries that [`Self::held`] returns for `at` were accepted.
+    ///
+    /// Among the members of a quorum, the highest ballot of an index has the committed entry, if
+    /// there is one. The default is for logs in which the last entry vouches for all before it.
+    #[doc(hidden)]
+    fn ballot_at(&self, _at: Position) -> Option<Epoch> {
+        None
+    }
+
     /// Returns `true` if everything committed here is known to be in the log of the present leader.
     ///
     /// This always holds with consensus. Otherwise linearizable reads wait, because the state may contain lost entries.

@@ -126,7 +126,10 @@ pub use builder::NodeBuilder;
 #[cfg(feature = "archive")]
 pub use cluster::archive;
 #[cfg(feature = "policy")]
-pub use cluster::{Cluster, ClusterConfig, ClusterError, DiskMachine, LogContext, TestCluster};
+pub use cluster::{
+    Cluster, ClusterConfig, ClusterError, DiskMachine, LogContext, Skip, SkippedCommand,
+    TestCluster,
+};
 #[allow(deprecated, reason = "former name")]
 pub use config::Pace;
 pub use config::{ConfigError, LinkConfig, NodeConfig};

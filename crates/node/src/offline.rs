@@ -2,9 +2,10 @@
 //!
 //! Both serve to restore a backup, and to go on after the loss of a quorum.
 
+#[cfg(feature = "policy")]
+pub(crate) mod entries;
 mod logs;
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 use bytes::Bytes;
@@ -24,8 +25,8 @@ use crate::error::StartError;
 use crate::log::snapshot_loading;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::clock::unix_time;
-use crate::runtime::files;
 use crate::runtime::system::random;
+use crate::runtime::{catch_panic, files};
 
 /// Bytes of entries that are applied at once.
 const RUN_BYTES: u64 = 1 << 20;
@@ -150,6 +151,8 @@ trait Entries {
     fn status(&self) -> Status;
     fn configuration(&self) -> &Configuration;
     fn held(&self, at: Position, bytes_max: u64) -> Option<(Epoch, Batch)>;
+    #[cfg(feature = "policy")]
+    fn ballot_at(&self, at: Position) -> Option<Epoch>;
 }
 
 impl<L: ReplicatedLog> Entries for L {
@@ -163,6 +166,11 @@ impl<L: ReplicatedLog> Entries for L {
 
     fn held(&self, at: Position, bytes_max: u64) -> Option<(Epoch, Batch)> {
         ReplicatedLog::held(self, at, bytes_max)
+    }
+
+    #[cfg(feature = "policy")]
+    fn ballot_at(&self, at: Position) -> Option<Epoch> {
+        ReplicatedLog::ballot_at(self, at)
     }
 }
 
@@ -349,13 +357,10 @@ fn replay<S: StateMachine>(
         })
     });
     // Whoever rescues a log may do so because of this very command. The state is dropped after it.
-    let replayed = catch_unwind(AssertUnwindSafe(|| base.replay(entries))).map_err(|panic| {
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+    let replayed = catch_panic(|| base.replay(entries)).map_err(|message| {
         StartError::Panicked(format!(
-            "the state machine has panicked at a command before position {next} ({}): read the \
-             log with a program that can apply it",
-            text.unwrap_or("no message")
+            "the state machine has panicked at a command before position {next} ({message}): read \
+             the log with a program that can apply it"
         ))
     })?;
     let ((position, _), state) =

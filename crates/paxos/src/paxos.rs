@@ -536,4 +536,8 @@ impl ReplicatedLog for Paxos {
         let value = slots.run_at(at, slots.last(), bytes_max)?;
         Some((value.born.epoch(), value.batch))
     }
+
+    fn ballot_at(&self, at: Position) -> Option<Epoch> {
+        self.acceptor.slots.ballot_at(at).map(Ballot::epoch)
+    }
 }

@@ -322,6 +322,12 @@ impl Slots {
         Some(held.value.part(from, to))
     }
 
+    /// Returns the ballot in which the value at `at` was accepted.
+    pub(crate) fn ballot_at(&self, at: Position) -> Option<Ballot> {
+        let held = self.runs.get(self.index_from(at))?;
+        (held.first <= at).then_some(held.ballot)
+    }
+
     /// Returns the votes from `from` on, as many as fit into `budget` and at least one, and the slot at which to continue.
     pub(crate) fn votes(&self, from: Position, budget: u64) -> (Vec<Vote>, Option<Position>) {
         let mut votes = Vec::new();

@@ -108,7 +108,8 @@ pub use quorate_node::{
 #[cfg(feature = "policy")]
 pub use quorate_node::{
     Cluster, ClusterConfig, ClusterEnd, ClusterError, CopyHealth, CopyStanding, DiskMachine,
-    Health, HostHealth, LogContext, LogHealth, LogSpec, ReadCopies, TestCluster,
+    Health, HostHealth, LogContext, LogHealth, LogSpec, ReadCopies, Skip, SkippedCommand,
+    TestCluster,
 };
 #[cfg(feature = "paxos")]
 pub use quorate_paxos::{Paxos, PaxosConfig};

@@ -429,7 +429,7 @@ impl<L: ReplicatedLog> ReplicatedLog for Linked<L> {
         deadline.get()
     }
 
-    forward_log!(log: status, configuration, peers, lease, chosen, held, is_sound, too_far, describe, on_sender,
+    forward_log!(log: status, configuration, peers, lease, chosen, held, ballot_at, is_sound, too_far, describe, on_sender,
         participate, disproves, disproved_by, write_ack, last_configuration, expect_snapshot, keep_offer, stored_with,
         rewritten_bytes,
         largest_quorum, hosts);

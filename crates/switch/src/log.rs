@@ -445,6 +445,7 @@ impl ReplicatedLog for SwitchableLog {
         fn largest_quorum(&self) -> Option<usize>;
         fn chosen(&self, at: Position, bytes_max: u64) -> Option<Committed>;
         fn held(&self, at: Position, bytes_max: u64) -> Option<(Epoch, Batch)>;
+        fn ballot_at(&self, at: Position) -> Option<Epoch>;
         fn is_sound(&self) -> bool;
         fn links(&self) -> Vec<LinkStatus>;
         fn describe(&self, info: &mut SenderInfo);

@@ -17,6 +17,18 @@ impl Log {
         format!("{name}{RESTORING}")
     }
 
+    /// Returns the hosts that an operator has named for it, if any. The first is to lead.
+    #[doc(hidden)]
+    pub fn named_hosts(&self) -> Vec<NodeId> {
+        let mut hosts = self.wanted_hosts.clone();
+        if hosts.is_empty() && self.is_pinned {
+            hosts.clone_from(&self.hosts);
+            let leader = hosts.iter().position(|host| Some(*host) == self.leader);
+            hosts.rotate_left(leader.unwrap_or(0));
+        }
+        hosts
+    }
+
     /// Returns the name under which it serves.
     pub(crate) fn final_name(&self) -> &str {
         let name = self
@@ -66,6 +78,24 @@ impl Catalog {
             }
         }
         Ok(())
+    }
+
+    /// Returns the goals of a log, for one that is to replace it.
+    #[doc(hidden)]
+    pub fn spec_of(&self, log: &Log) -> LogSpec {
+        let mut spec = LogSpec::new(log.wanted_policy.unwrap_or(log.policy));
+        let named = log.named_hosts();
+        let is_active = |host: &NodeId| self.state_of(*host) == HostState::Active;
+        if !named.is_empty() && named.iter().all(is_active) {
+            spec = spec.hosts(named);
+        } else if !log.has_default_copies {
+            spec = spec.copies(log.copies.into());
+        }
+        spec.leader_zone.clone_from(&log.leader_zone);
+        match &log.read_copies {
+            Some(wanted) => spec.read_copies(wanted.clone()),
+            None => spec,
+        }
     }
 
     /// Returns the order with which the restorer drops a log whose backup it no longer has.

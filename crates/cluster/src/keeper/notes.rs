@@ -60,8 +60,13 @@ impl Noted {
         let is_open = copy.is_some_and(|copy| copy.is_open);
         let is_live = progress.applies && progress.pace == Pace::Live;
         let mut troubles = state.map(Trouble::all_of).unwrap_or_default();
+        let unopened = copy
+            .filter(|_| !is_open)
+            .and_then(|copy| copy.halted.as_ref());
         if let Some(Trouble::Halted { .. }) = troubles.first() {
             self.halt = Some(troubles.remove(0));
+        } else if let Some(halted) = unopened {
+            self.halt = Some(Trouble::halted(halted));
         } else if let Some(Trouble::Halted { index, .. }) = self.halt
             && (is_live || state.is_none_or(|state| state.applied >= index))
         {

@@ -159,6 +159,10 @@ impl Keeper {
             let Some((copy, state)) = copy.and_then(|copy| Some((copy, copy.log.as_ref()?))) else {
                 kept.tracker = Tracker::default();
                 kept.progress = Progress::default();
+                let is_stuck = |copy: &CopyState| copy.opening_stuck_for >= STALL;
+                if local.copies.get(id).is_some_and(is_stuck) {
+                    kept.progress.pace = Pace::Stalled(Stall::Hangs);
+                }
                 continue;
             };
             kept.progress = self.judge(*id, copy, state, &mut kept.tracker);

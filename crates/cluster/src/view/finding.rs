@@ -156,6 +156,7 @@ pub enum Cause {
 
     // Hosts and their programs.
     Full(NodeId),
+    DroppedLogHangs(NodeId),
     NotAdded {
         host: NodeId,
         why: String,

@@ -9,7 +9,7 @@ use quorate_core::{NodeId, Policy, RoleKind, TypedStateMachine};
 use super::{Cause, Finding, Health, HostHealth, Hosts, Level, LogHealth, Subject, Trouble, View};
 use crate::catalog::{CopyId, Log, LogId};
 use crate::planner::Plan;
-use crate::report::{Condition, Report};
+use crate::report::{Condition, Pace, Report, Stall};
 use crate::{HostEntry, LogState};
 
 impl Health {
@@ -142,8 +142,22 @@ impl View<'_> {
                 .into_iter()
                 .chain(self.notes_on_programs());
             all.extend(notes.map(|cause| self.finding(Subject::Cluster, cause, Level::Note)));
+            let reports = self.heard.reports();
+            for report in reports.filter(|report| self.runs_dropped_log(report)) {
+                let cause = Cause::DroppedLogHangs(report.id);
+                all.push(self.finding(Subject::Host(report.id), cause, Level::Note));
+            }
         }
         all
+    }
+
+    /// Returns `true` if a host cannot delete a copy, because that hangs in a command.
+    fn runs_dropped_log(&self, report: &Report) -> bool {
+        report.copies.iter().any(|(id, copy)| {
+            copy.pace() == Some(&Pace::Stalled(Stall::Hangs))
+                && (LogId::new(1)..=self.catalog.last_log).contains(&id.log)
+                && !self.catalog.logs.contains_key(&id.log)
+        })
     }
 
     /// Returns the reason for which a host does not follow the catalog. No goal shows that for a

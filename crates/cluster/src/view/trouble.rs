@@ -1,6 +1,6 @@
 //! Troubles of one copy, and the one function that finds them in its record.
 
-use quorate_core::{NodeId, Position};
+use quorate_core::{Halted, NodeId, Position};
 use quorate_host::engine::{ArchiveStatus, CopyStatus, Unsaved};
 use serde::{Deserialize, Serialize};
 
@@ -89,10 +89,7 @@ impl Trouble {
             .and_then(|history| history.waits_for.clone());
         let is_unsaved = |reason| copy.unsaved == Some(reason);
         let all = [
-            halted.map(|halted| Self::Halted {
-                index: halted.position,
-                why: halted.to_string(),
-            }),
+            halted.map(Self::halted),
             state.hangs().then_some(Self::Hangs),
             copy.differs_since.map(|_| Self::StateDiffers),
             Self::of_builds(copy).filter(|_| copy.is_unconfirmed),
@@ -124,6 +121,13 @@ impl Trouble {
         let of_archive = copy.archive.as_deref().map(Self::of_archive);
         let all = all.into_iter().chain(of_archive.unwrap_or_default());
         all.flatten().collect()
+    }
+
+    pub(crate) fn halted(halted: &Halted) -> Self {
+        Self::Halted {
+            index: halted.position,
+            why: halted.to_string(),
+        }
     }
 
     fn of_archive(archive: &ArchiveStatus) -> [Option<Self>; 3] {

@@ -55,16 +55,24 @@ table! {
     ---
     Self::Halted { why, .. } if is_shared => "halted", "it has failed on {hosts}: {why}",
         step: "if that reason is a full disk, add space, and if it is a damaged file, wait for the \
-               repair. Otherwise correct the state machine so that it applies this command, and \
-               restart {hosts} with it, never two at once. Keep the directories: no data is lost";
+               repair. Otherwise call `Cluster::skip_command`, which shows this command, and can \
+               restore the log without it. Or correct the state machine, and restart {hosts} with \
+               it, never two at once. Keep the directories: no data is lost",
+        server: "if that reason is a full disk, add space, and if it is a damaged file, wait for \
+                 the repair. Otherwise correct the state machine so that it applies this command, \
+                 and restart {hosts} with it, never two at once. Keep the directories: no data is \
+                 lost";
     Self::Halted { why, .. } => "halted", "the copy on {hosts} has failed: {why}",
         step: "if that reason is a full disk, add space, and if it is a damaged file, wait for the \
                repair. Otherwise restart {hosts} with a program that applies this command";
     Self::Hangs if is_shared => "hangs",
         "it has applied no command for over {STALL:?} on {hosts}: its state machine hangs, or is \
          very slow",
-        step: "wait if the command is only slow. Otherwise correct the state machine, and kill and \
-               restart {hosts} with it, never two at once";
+        step: "wait if the command is only slow. Otherwise call `Cluster::skip_command`, which \
+               shows it, and can restore the log without it. Or correct the state machine, and \
+               kill and restart {hosts} with it, never two at once",
+        server: "wait if the command is only slow. Otherwise correct the state machine, and kill \
+                 and restart {hosts} with it, never two at once";
     Self::Hangs => "hangs",
         "the copy on {hosts} has applied no command for over {STALL:?}: its state machine hangs, \
          or is very slow",
@@ -292,6 +300,10 @@ table! {
 
     Self::Full(host) => "full", "the disk or the memory of host {host} is full",
         step: "add space or memory on host {host}";
+    Self::DroppedLogHangs(host) => "hangs",
+        "a thread of host {host} still runs a command of a log that was dropped or replaced",
+        step: "kill and restart host {host} once it is ok to stop, as a shutdown would wait for \
+               that thread";
     Self::NotAdded { host, why } => "not_added", "host {host} waits to be added: {why}",
         step: "remove that cause, or stop host {host}";
     Self::Refusal { hosts, why } => "refusal", "on {hosts}: {why}",

@@ -8,7 +8,7 @@
 #[macro_export]
 macro_rules! forward_log {
     ($log:tt) => {
-        $crate::forward_log!($log: deadline, status, configuration, peers, lease, chosen, held, is_sound, links, on_round_trip,
+        $crate::forward_log!($log: deadline, status, configuration, peers, lease, chosen, held, ballot_at, is_sound, links, on_round_trip,
             too_far, describe, on_sender, participate, disproves, disproved_by, write_ack, last_configuration, rewritten_bytes,
             expect_snapshot, keep_offer, on_in_transit, stored_with, largest_quorum, hosts);
     };
@@ -104,6 +104,11 @@ macro_rules! forward_log {
     (@held $log:tt) => {
         fn held(&self, at: $crate::Position, bytes_max: u64) -> Option<($crate::Epoch, $crate::Batch)> {
             $crate::ReplicatedLog::held(&self.$log, at, bytes_max)
+        }
+    };
+    (@ballot_at $log:tt) => {
+        fn ballot_at(&self, at: $crate::Position) -> Option<$crate::Epoch> {
+            $crate::ReplicatedLog::ballot_at(&self.$log, at)
         }
     };
     (@is_sound $log:tt) => {

@@ -8,6 +8,7 @@
 //! | `clients.rs` | writers, readers, feeds and watches |
 //! | `fences.rs` | leaders and their fences |
 //! | `operator.rs` | orders, backups and restores |
+//! | `stopping.rs`, `fragile.rs` | a command that stops its log, and the state machine that fails at it |
 //! | `archives.rs`, `store.rs` | the checks of an archive, and its unreliable store |
 
 mod archives;
@@ -16,6 +17,7 @@ mod clients;
 mod fences;
 mod operator;
 mod scene;
+mod stopping;
 
 use std::process::ExitCode;
 use std::sync::atomic::AtomicU64;

@@ -8,6 +8,7 @@ use quorate::simulation::{Outcome, SimulatedHost, Simulation};
 use quorate::{
     Applied, ClientConfig, Cluster, ClusterClient, LogSpec, Policy, ReadLevel, SessionConfig,
 };
+use quorate_runtime_sim::fragile::Fragile;
 use quorate_runtime_sim::list::List;
 use tokio::task::JoinSet;
 
@@ -16,6 +17,7 @@ use crate::book::Book;
 use crate::clients::{Callers, Dice, IDLE_MAX};
 use crate::fences::Fences;
 use crate::operator::{Operator, SideLogs, draw_policy};
+use crate::stopping::Stopping;
 
 pub(crate) const MAIN: &str = "main";
 pub(crate) const KIND: &str = "list";
@@ -34,6 +36,7 @@ pub(crate) struct Shared {
     pub(crate) running: RefCell<Vec<Weak<Cluster>>>,
     size_bits: u64,
     fences: Fences,
+    stopping: Rc<Stopping>,
     archives: Option<Rc<Archives>>,
     policy: Policy,
     timeouts: SessionConfig,
@@ -59,6 +62,7 @@ impl Shared {
             orders_until: Cell::default(),
             busy: Rc::default(),
             fences: Fences::default(),
+            stopping: Stopping::new(Rc::clone(&dice)),
             policy: draw_policy(&dice),
             archives: has_archive.then(|| Archives::draw(&dice).into()),
             timeouts,
@@ -72,7 +76,8 @@ impl Shared {
                 if let Some(archives) = &self.archives {
                     config = config.archive(archives.for_uploads.clone());
                 }
-                config.machine(KIND, List::default).timeouts(self.timeouts)
+                config = config.machine(KIND, List::default).timeouts(self.timeouts);
+                config.machine("fragile", Fragile::default)
             })
             .await?;
         let spec = LogSpec::new(self.policy);
@@ -98,6 +103,7 @@ impl Shared {
         let mut tasks = JoinSet::new();
         tasks.spawn_local(callers.run());
         tasks.spawn_local(operator.run());
+        tasks.spawn_local(Rc::clone(&self.stopping).on_host(cluster.clone()));
         if let Some(archives) = self.archives.clone() {
             tasks.spawn_local(archives.watch(cluster.clone()));
         }
@@ -173,6 +179,9 @@ pub(crate) fn run(world: &mut Simulation, has_archive: bool) {
         world.on(1, async move |cluster| {
             archives.check(&cluster, &state.reply).await
         });
+    }
+    if world.random(5) == 0 {
+        shared.stopping.run(world, shared.hosts);
     }
 }
 

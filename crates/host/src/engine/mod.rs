@@ -349,7 +349,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             }
             Err(panic) => panic,
         };
-        if !replica.on_panic(now, message(&*panic), effects) {
+        if !replica.on_panic(now, panic_message(&*panic), effects) {
             resume_unwind(panic);
         }
         report_panic(replica.failed_command(), io);
@@ -395,7 +395,8 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
 }
 
 /// Returns the message of a panic.
-fn message(panic: &(dyn Any + Send)) -> &str {
+#[doc(hidden)]
+pub fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
     text.unwrap_or("no message")

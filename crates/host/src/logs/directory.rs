@@ -225,6 +225,16 @@ impl<D: Disk> LogDirectory<D> {
         Ok(Vec::new())
     }
 
+    /// Returns the records of a log, and changes nothing. It fails if the log writes meanwhile.
+    ///
+    /// # Errors
+    /// [`JournalError`] if a record is damaged or not yet written, or the disk failed.
+    #[doc(hidden)]
+    pub fn records(&self, name: &LogName) -> Result<Vec<(Mark, Bytes)>, JournalError> {
+        let lost = || JournalError::Config("the journal that held its records is lost".to_owned());
+        self.read(SharedHead::stream(&self.disk(name), self.journal_id)?.ok_or_else(lost)?)
+    }
+
     /// Returns the records that a stream needs. One that is copied meanwhile is found in a later segment.
     pub(super) fn read(&self, stream: StreamId) -> Result<Vec<(Mark, Bytes)>, JournalError> {
         let Some(Needed { marks, locations }) = self.journal().needed(stream) else {

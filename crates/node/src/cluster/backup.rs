@@ -277,7 +277,7 @@ fn restorer<S: StateMachine>(
 }
 
 /// Writes the pieces of a download to a file as they arrive.
-async fn write(
+pub(super) async fn write(
     mut download: Download,
     backup: BackupFile,
     path: &Path,

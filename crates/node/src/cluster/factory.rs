@@ -4,11 +4,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_core::{MalformedSnapshot, StateMachine};
+use quorate_core::{MalformedSnapshot, Position, StateMachine};
 use quorate_host::KeptState;
 
 use super::builds::Builds;
 use super::machine::{AnyMachine, Boxed, Chunks, Erased};
+use super::stops::{Guard, Work};
 use super::{DiskMachine, LogContext};
 use crate::embedded::folders::{Folder, Folders};
 use crate::log::machines::Machines;
@@ -78,6 +79,7 @@ impl Constructors {
             constructors: self.clone(),
             log: Arc::new(LogContext { name }),
             folders: Arc::new(Folders::new(root)),
+            guard: Arc::default(),
         }
     }
 }
@@ -89,6 +91,7 @@ pub(super) struct Factory {
     pub(super) log: Arc<LogContext>,
     folders: Arc<Folders>,
     pub(super) builds: Option<Arc<Builds>>,
+    pub(super) guard: Arc<Guard>,
 }
 
 /// Logs why a machine on disk could not load a snapshot, and returns the error for the copy.
@@ -101,6 +104,11 @@ pub(super) fn not_loaded(log: &LogContext, error: &io::Error) -> MalformedSnapsh
 }
 
 impl Factory {
+    /// Lets all calls of its machines pass this guard.
+    pub(super) fn guarded_by(self, guard: Arc<Guard>) -> Self {
+        Self { guard, ..self }
+    }
+
     /// Returns the folders of its machines, if they have any.
     pub(super) fn folders(&self) -> Option<&Arc<Folders>> {
         self.can_keep().then_some(&self.folders)
@@ -111,10 +119,15 @@ impl Factory {
             inner,
             folder,
             factory: self.clone(),
+            last_command: Position::ZERO,
         }
     }
 
     pub(super) fn restore(&self, chunks: Chunks<'_>) -> Result<AnyMachine, MalformedSnapshot> {
+        self.guard.run(Work::Load, || self.load(chunks))
+    }
+
+    fn load(&self, chunks: Chunks<'_>) -> Result<AnyMachine, MalformedSnapshot> {
         match &self.constructors {
             Constructors::InMemory { empty, restore, .. } => {
                 let mut inner = restore(chunks)?;
@@ -191,7 +204,8 @@ impl Machines<AnyMachine> for Factory {
             return None;
         };
         let (folder, note) = self.folders.take_kept()?;
-        let opened = open(&self.log, &folder.path).inspect_err(|error| {
+        let opened = self.guard.run(Work::Load, || open(&self.log, &folder.path));
+        let opened = opened.inspect_err(|error| {
             tracing::warn!(%error, "cannot open the state on disk: restoring it from its snapshot");
         });
         let machine = self.wrap(opened.ok()?, Some(folder));

@@ -8,7 +8,7 @@ use quorate_core::{RequestError, SessionId};
 use tokio::time::{Instant, sleep};
 
 use super::kind::MachineType;
-use super::view::RETRY_AFTER;
+use super::view::{Named, RETRY_AFTER};
 use super::{Cluster, ClusterError, Pending};
 use crate::remote::Members;
 use crate::remote::messages::{Call, Lookup};
@@ -177,9 +177,19 @@ impl Cluster {
         name: &str,
         until: Instant,
     ) -> Result<Option<(LogId, Arc<Log>)>, ClusterError> {
+        let (catalog, id) = self.look_up_in_catalog(name, until).await?;
+        Ok(id.map(|id| (id, Arc::clone(&catalog.logs[&id]))))
+    }
+
+    /// Looks a name up, and returns the catalog that has answered, too.
+    pub(super) async fn look_up_in_catalog(
+        &self,
+        name: &str,
+        until: Instant,
+    ) -> Result<Named, ClusterError> {
         loop {
-            if let Some((catalog, id)) = self.0.front.find(name).await {
-                return Ok(id.map(|id| (id, Arc::clone(&catalog.logs[&id]))));
+            if let Some(named) = self.0.front.find(name).await {
+                return Ok(named);
             } else if self.0.front.view.has_changed().is_err() {
                 return Err(ClusterError::Stopped);
             } else if until <= Instant::now() {

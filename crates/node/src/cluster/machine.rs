@@ -10,12 +10,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::{
-    ApplyContext, Batch, EncodingError, MalformedSnapshot, RequestError, Restorer, SnapshotSource,
-    StateMachine, Timestamp,
+    ApplyContext, Batch, EncodingError, MalformedSnapshot, Position, RequestError, Restorer,
+    SnapshotSource, StateMachine, Timestamp,
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
 use super::factory::Factory;
+use super::stops::{FENCED, Guard, Work};
 pub(super) use crate::embedded::files::Chunks;
 use crate::embedded::folders::Folder;
 use crate::log::machines::Machines;
@@ -33,11 +34,32 @@ pub(super) struct AnyMachine {
     /// Declared behind the machine, which has to close its files before they are deleted.
     pub(super) folder: Option<Arc<Folder>>,
     pub(super) factory: Factory,
+    /// Index of the last command since it was made, which tells one snapshot from another.
+    pub(super) last_command: Position,
 }
 
 impl AnyMachine {
-    /// Makes a call that may take as long as the state is large.
+    /// Applies a command through the guard. Returns `None` if that leaves it out.
+    #[inline]
+    fn run_command<T>(
+        &mut self,
+        at: ApplyContext,
+        command: &[u8],
+        apply: impl FnOnce(&mut dyn DynMachine) -> T,
+    ) -> Option<T> {
+        let guard = &self.factory.guard;
+        if guard.leaves_out(at.position, command) {
+            return None;
+        }
+        self.last_command = at.position;
+        let applied = guard.apply(at.position, || apply(&mut *self.inner));
+        guard.on_applied(at.position, self.inner.halted());
+        Some(applied)
+    }
+
+    /// Makes a call that reads the whole state, and so may take long.
     fn slowly<T>(&self, call: impl FnOnce() -> T) -> T {
+        let call = || self.factory.guard.run(Work::Save(self.last_command), call);
         if self.factory.may_be_slow() {
             leave_worker(call)
         } else {
@@ -90,6 +112,10 @@ macro_rules! erase {
             ) -> Option<AnyReply>;
             fn reject_above(&self, command: &[u8], common: u16) -> Option<AnyReply>;
             fn read_stored_reply(&self, stored: &[u8]) -> Option<AnyReply>;
+            fn halted(&self) -> Option<&str>;
+            fn replay(&mut self, batches: Batches<'_>) -> Option<(ApplyContext, Batch)>;
+            fn apply_switch(&mut self, at: ApplyContext, version: u16);
+            fn advance(&mut self, time: Timestamp);
             fn digest(&self) -> u64;
             fn snapshot(&self) -> Box<dyn SnapshotSource>;
             fn on_replace(&mut self, former: &mut dyn DynMachine);
@@ -127,6 +153,22 @@ macro_rules! erase {
                 self.0.read_stored_reply(stored).map(AnyReply::of::<S>)
             }
 
+            fn halted(&self) -> Option<&str> {
+                self.0.halted()
+            }
+
+            fn replay(&mut self, batches: Batches<'_>) -> Option<(ApplyContext, Batch)> {
+                self.0.replay(batches)
+            }
+
+            fn apply_switch(&mut self, at: ApplyContext, version: u16) {
+                self.0.apply_switch(at, version);
+            }
+
+            fn advance(&mut self, time: Timestamp) {
+                self.0.advance(time);
+            }
+
             fn digest(&self) -> u64 {
                 self.0.digest()
             }
@@ -158,7 +200,30 @@ macro_rules! erase {
             })*
 
             fn apply(&mut self, at: ApplyContext, command: &[u8]) -> AnyReply {
-                self.inner.apply(at, command)
+                let reply = self.run_command(at, command, |inner| inner.apply(at, command));
+                reply.unwrap_or_else(|| AnyReply(Box::new(NoReply)))
+            }
+
+            fn halted(&self) -> Option<&str> {
+                let fenced = || self.factory.guard.is_fenced().then_some(FENCED);
+                self.inner.halted().or_else(fenced)
+            }
+
+            fn replay(&mut self, batches: Batches<'_>) -> Option<(ApplyContext, Batch)> {
+                if self.factory.guard.allows_batches() {
+                    self.inner.replay(batches)
+                } else {
+                    batches.next()
+                }
+            }
+
+            fn apply_switch(&mut self, at: ApplyContext, version: u16) {
+                let switch = || self.inner.apply_switch(at, version);
+                self.factory.guard.run(Work::Switch(at.position), switch);
+            }
+
+            fn advance(&mut self, time: Timestamp) {
+                self.factory.guard.run(Work::Advance(time), || self.inner.advance(time));
             }
 
             fn reject_above(&self, command: &[u8], common: u16) -> Option<AnyReply> {
@@ -172,9 +237,16 @@ macro_rules! erase {
                 stored: &mut Vec<u8>,
                 is_awaited: bool,
             ) -> Option<AnyReply> {
-                let reply = self.inner.apply_in_session(at, command, stored, is_awaited);
+                // The session keeps an empty reply for a command that is left out, so its repeats
+                // are left out, too.
+                let reply = self.run_command(at, command, |inner| {
+                    inner.apply_in_session(at, command, stored, is_awaited)
+                })?;
                 #[cfg(feature = "simulation")]
-                crate::runtime::simulated::check_reply(self, &self.factory.log.name, at, command, stored);
+                if !self.factory.guard.leaves_any_out() {
+                    let log = &self.factory.log.name;
+                    crate::runtime::simulated::check_reply(self, log, at, command, stored);
+                }
                 reply
             }
 
@@ -190,6 +262,8 @@ macro_rules! erase {
                 AnySnapshot {
                     source: self.slowly(|| self.inner.snapshot()),
                     folder: self.folder.clone(),
+                    guard: Arc::clone(&self.factory.guard),
+                    work: Work::Save(self.last_command),
                 }
             }
 
@@ -221,13 +295,9 @@ erase! {
     fn switch_in(&self, command: &[u8]) -> Option<u16>;
     fn command_version(&self) -> u16;
     fn version_in_use(&self) -> u16;
-    fn halted(&self) -> Option<&str>;
     fn wakeup(&self) -> Option<Timestamp>;
     fn digest_version(&self) -> Option<u16>;
     mut:
-    fn replay(&mut self, batches: Batches<'_>) -> Option<(ApplyContext, Batch)>;
-    fn apply_switch(&mut self, at: ApplyContext, version: u16);
-    fn advance(&mut self, time: Timestamp);
     fn release_state(&mut self) -> bool;
 }
 
@@ -236,6 +306,8 @@ pub(super) struct AnySnapshot {
     source: Box<dyn SnapshotSource>,
     /// It may outlive its machine, and still needs the files.
     folder: Option<Arc<Folder>>,
+    guard: Arc<Guard>,
+    work: Work,
 }
 
 impl AnySnapshot {
@@ -251,6 +323,7 @@ impl AnySnapshot {
         Self {
             source: Box::new(Buffered(chunks)),
             folder: None,
+            ..self
         }
     }
 }
@@ -270,11 +343,12 @@ impl SnapshotSource for Buffered {
 
 impl SnapshotSource for AnySnapshot {
     fn prepare(&mut self) -> Result<(), EncodingError> {
-        self.source.prepare()
+        self.guard.run(self.work, || self.source.prepare())
     }
 
     fn next_chunk(&mut self, bytes_max: usize) -> Option<Bytes> {
-        self.source.next_chunk(bytes_max)
+        self.guard
+            .run(self.work, || self.source.next_chunk(bytes_max))
     }
 }
 
@@ -300,6 +374,23 @@ impl<S: StateMachine> DynReply for ReplyOf<S> {
 
     fn encode(&self) -> Result<Bytes, RequestError> {
         encode_answer(&self.0)
+    }
+}
+
+/// Stands for the reply to a command that was left out, for which no client waits.
+struct NoReply;
+
+impl DynReply for NoReply {
+    fn show(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("no reply")
+    }
+
+    fn copy(&self) -> AnyReply {
+        AnyReply(Box::new(Self))
+    }
+
+    fn encode(&self) -> Result<Bytes, RequestError> {
+        Err(RequestError::Unknown)
     }
 }
 

@@ -23,6 +23,7 @@ mod on_disk;
 mod orders;
 mod ready;
 mod restore;
+mod stops;
 mod testing;
 mod typed;
 mod view;
@@ -30,8 +31,9 @@ mod view;
 use std::fmt;
 use std::sync::Arc;
 
-use quorate_cluster::{Catalog, CopyId, Health, HostRecord, ServiceTracker, Settings};
+use quorate_cluster::{Catalog, CopyId, Health, HostRecord, ServiceTracker};
 use quorate_core::NodeId;
+use quorate_journal::JournalError;
 use quorate_transport::{ClientListener, Faults, Transport};
 use tokio::sync::watch;
 use tracing::Instrument;
@@ -40,6 +42,8 @@ pub use self::config::ClusterConfig;
 pub use self::error::ClusterError;
 pub use self::kind::LogContext;
 pub use self::on_disk::DiskMachine;
+pub use self::stops::{Skip, SkippedCommand};
+use self::stops::{StoppedCopies, Stops};
 pub use self::testing::TestCluster;
 use self::typed::Typed;
 use self::view::{Front, View};
@@ -49,9 +53,9 @@ use crate::remote::calls::Service;
 use crate::remote::hosts::Hosts;
 use crate::remote::logs::Logs;
 use crate::remote::port::{self, Listener};
-use crate::runtime::tasks::spawn;
+use crate::runtime::tasks::{spawn, spawn_blocking};
 use crate::runtime::{BoxFuture, blocking};
-use crate::{Host, HostError, PortConfig, SessionConfig, StartError, StopReason};
+use crate::{Host, HostError, PortConfig, SessionConfig, StopReason};
 
 /// Work of a call.
 type Pending<'a, T> = BoxFuture<'a, Result<T, ClusterError>>;
@@ -130,6 +134,7 @@ impl Cluster {
         config::on_listening(&mut config.settings, host.address());
         let (id, record) = (config.settings.id, config.settings.record.clone());
         let kinds = Arc::new(config.kinds);
+        let stops = or_stop(&host, prepare(&host).await).await?;
         let program = Typed {
             kinds: Arc::clone(&kinds),
             accepted_builds: config.accepted_builds.into(),
@@ -140,15 +145,18 @@ impl Cluster {
             timeouts,
             view,
             service: ServiceTracker::new(id),
+            stops: Arc::clone(&stops),
             #[cfg(feature = "archive")]
             archiver: archiver.clone(),
         };
-        let driver = start_driver(&host, config.settings, program).await?;
+        let driver = Driver::new(host.clone(), config.settings, program).await;
+        let driver = or_stop(&host, driver).await?;
         let front = Arc::new(Front {
             id,
             view: views,
             kinds,
             request_bytes_max: config.port.request_bytes_max.into(),
+            stopped: StoppedCopies::new(id, host.clone(), stops),
         });
         let service: Arc<dyn Service> = front.clone();
         let (stop, stopping) = watch::channel(());
@@ -313,20 +321,12 @@ impl Cluster {
     }
 }
 
-/// Returns the driver of a host, or else stops that host.
-async fn start_driver(
-    host: &Host,
-    settings: Settings,
-    program: Typed,
-) -> Result<Driver<Typed>, HostError> {
-    let driver = match prepare(host).await {
-        Ok(()) => Driver::new(host.clone(), settings, program).await,
-        Err(error) => Err(error),
-    };
-    if driver.is_err() {
+/// Stops a host if a step of its start has failed.
+async fn or_stop<T>(host: &Host, step: Result<T, HostError>) -> Result<T, HostError> {
+    if step.is_err() {
         host.stop().await;
     }
-    driver
+    step
 }
 
 /// Answers clients on their port, and other hosts on the port for hosts.
@@ -361,12 +361,15 @@ async fn run(
     };
     // Clients are turned away first.
     driver.program.view.send_replace(View::default());
+    let stops = Arc::clone(&driver.program.stops);
     driver.stop().await;
+    let _ = spawn_blocking(move || stops.close()).await;
     end
 }
 
-/// Checks that the directory is that of a cluster, and deletes what is left of restores.
-async fn prepare(host: &Host) -> Result<(), HostError> {
+/// Checks that the directory is that of a cluster, deletes what is left of restores, and reads how
+/// the last process has ended.
+async fn prepare(host: &Host) -> Result<Arc<Stops>, HostError> {
     let is_copy = |name: &String| {
         name.strip_prefix(Typed::PREFIX)
             .and_then(CopyId::parse)
@@ -382,7 +385,11 @@ async fn prepare(host: &Host) -> Result<(), HostError> {
     let cleared = blocking(move || {
         restore::clear(&dir);
         folders::remove_orphans(&dir, &copies);
-        Ok::<_, StartError>(())
+        Stops::open(dir).map_err(|error| JournalError::Io {
+            action: "read",
+            file: "the files `stops` and `starting`".to_owned(),
+            source: error.into(),
+        })
     });
     Ok(cleared.await?)
 }

@@ -11,6 +11,7 @@ use quorate_switch::{SwitchableConfig, SwitchableLog};
 use super::factory::Factory;
 use super::kind::{Kind, MachineType};
 use super::machine::{AnyMachine, Chunks};
+use super::stops::Decision;
 use super::typed::Typed;
 use super::{Cluster, ClusterError, Pending};
 use crate::embedded::files::{BackupFile, invalid};
@@ -37,8 +38,9 @@ pub(super) fn clear(dir: &Path) {
 /// State with which a log begins.
 pub(super) enum Origin {
     Backup(PathBuf),
-    #[cfg(feature = "archive")]
     State(Position, Box<Restored<AnyMachine>>),
+    /// The log that is replaced, without some commands. It is read once the replacement exists.
+    Stopped(Box<Decision>),
 }
 
 /// Arguments of a restore.
@@ -93,8 +95,8 @@ impl Restore {
                 }
                 (head.position, Restored::empty(machine))
             }
-            #[cfg(feature = "archive")]
             Origin::State(position, state) => (position, *state),
+            Origin::Stopped(_) => unreachable!("`import` has built its state"),
         };
         let version = state.machine().version_in_use();
         let position = self
@@ -176,7 +178,11 @@ impl Cluster {
 
     pub(super) fn replace_log(&self, mut restore: Restore) -> Pending<'_, Arc<Members>> {
         Box::pin(async move {
-            let Some((former, log)) = self.look_up(&restore.name, self.deadline()).await? else {
+            let found = self.look_up(&restore.name, self.deadline()).await?;
+            if let Origin::Stopped(decision) = &restore.origin {
+                decision.check_log(&restore.name, found.as_ref().map(|(id, _)| *id))?;
+            }
+            let Some((former, log)) = found else {
                 return self.restore_log(restore).await;
             };
             let kinds = &self.0.front.kinds;
@@ -267,15 +273,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Makes the files of a founder in `dir`, creates the log, and gives this host those files.
-    async fn import(&self, restore: Restore, dir: &Path) -> Result<LogId, ClusterError> {
-        self.check_read_copies(&restore.spec).await?;
-        let name = restore.first_name();
+    /// Makes the files of a founder in `dir`, and waits until all hosts can read them.
+    async fn prepare_files(&self, restore: Restore, dir: &Path) -> Result<(), ClusterError> {
         let kinds = Arc::clone(&self.0.front.kinds);
         let kind = restore.kind.clone();
-        let spec = restore.spec.clone();
-        let former = restore.former;
-        let former_policies = restore.former_policies.clone();
         let own = self.id();
         let to = dir.to_owned();
         let made = spawn_blocking(move || {
@@ -285,7 +286,48 @@ impl Cluster {
         let version = made
             .await
             .map_err(|error| StartError::Panicked(error.to_string()))??;
-        self.until_readable(&kind, version).await?;
+        self.until_readable(&kind, version).await
+    }
+
+    /// Does the same from the log that `replacement` replaces. If that fails, it drops the
+    /// replacement, so that the former log opens again, and the operator can try again at once.
+    async fn prepare_from_former(
+        &self,
+        mut restore: Restore,
+        replacement: LogId,
+        dir: &Path,
+    ) -> Result<(), ClusterError> {
+        let prepared = async {
+            if let Origin::Stopped(decision) = &restore.origin {
+                restore.origin = self
+                    .build_without(&restore.name, decision, replacement)
+                    .await?;
+            }
+            self.prepare_files(restore, dir).await
+        };
+        let prepared = prepared.await;
+        if prepared.is_err() {
+            // Otherwise the keeper drops it.
+            let _ = self.order(vec![Order::CancelRestore(replacement)]).await;
+        }
+        prepared
+    }
+
+    /// Makes the files of a founder in `dir`, creates the log, and gives this host those files.
+    async fn import(&self, restore: Restore, dir: &Path) -> Result<LogId, ClusterError> {
+        self.check_read_copies(&restore.spec).await?;
+        let name = restore.first_name();
+        let kind = restore.kind.clone();
+        let spec = restore.spec.clone();
+        let former = restore.former;
+        let former_policies = restore.former_policies.clone();
+        let own = self.id();
+        let unprepared = if matches!(restore.origin, Origin::Stopped(_)) {
+            Some(restore)
+        } else {
+            self.prepare_files(restore, dir).await?;
+            None
+        };
         // The keeper drops a restored log that has neither files nor an import under way.
         let entry = name.clone();
         if !self
@@ -311,6 +353,9 @@ impl Cluster {
         };
         let imported = async {
             let id = CopyId::new(LogId::new(self.order(vec![create]).await?), 0);
+            if let Some(restore) = unprepared {
+                self.prepare_from_former(restore, id.log, dir).await?;
+            }
             self.add_former_policies(id.log, former_policies, spec.policy())
                 .await?;
             self.add_read_copies(id.log, &spec).await?;

@@ -5,17 +5,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_cluster::{
-    Availability, Catalog, CopyId, LocalLog, LogId, LogState, Opening, Order, ServiceTracker,
-    Standing, Timing,
+    Availability, Catalog, CopyId, CopyState, LocalLog, LogId, LogState, Opening, Order,
+    ServiceTracker, Standing, Timing,
 };
 use quorate_core::NodeId;
 use quorate_journal::JournalError;
 use tokio::sync::{Semaphore, watch};
 
 use super::factory::{Constructors, Factory};
-use super::kind::Kinds;
+use super::kind::{Kind, Kinds};
 use super::leadership::Fence;
 use super::machine::AnyMachine;
+use super::stops::Stops;
 use super::view::{CatalogLog, Serving, View};
 use crate::embedded::copy::{OpenCopy, open_copy};
 use crate::embedded::driver::Driver;
@@ -28,7 +29,7 @@ use crate::remote::calls::{Calls, Presence};
 use crate::remote::messages::Place;
 use crate::remote::view_threads::ViewThreads;
 use crate::runtime::BoxFuture;
-use crate::{Host, HostError, LogConfig, SessionConfig};
+use crate::{Host, HostError, LogConfig, SessionConfig, StartError};
 
 /// Receiver of the requests for a copy.
 pub(super) enum Receiver {
@@ -54,6 +55,7 @@ pub(super) struct Typed {
     pub(super) timeouts: SessionConfig,
     pub(super) view: watch::Sender<View>,
     pub(super) service: ServiceTracker,
+    pub(super) stops: Arc<Stops>,
     #[cfg(feature = "archive")]
     pub(super) archiver: Option<Arc<super::archive::Archiver>>,
 }
@@ -95,6 +97,31 @@ fn places_of_hosts(driver: &Driver<Typed>) -> BTreeMap<NodeId, (String, Place)> 
     hosts.collect()
 }
 
+/// Returns the functions that make the machines of a copy, whose `kind` the program may lack.
+fn constructors_of(
+    kind: Option<&Kind>,
+    id: CopyId,
+    opening: &Opening,
+) -> Result<Constructors, String> {
+    match kind {
+        Some(kind) => kind
+            .check(opening.policy)
+            .map(|()| kind.constructors.clone()),
+        None if id == CopyId::CATALOG => Ok(Constructors::in_memory(|_| Catalog::default(), false)),
+        None => Err(format!("the program knows no machine {:?}", opening.kind)),
+    }
+}
+
+/// Adds the index to the error of an opening that a command has ended.
+fn name_command(error: HostError, factory: &Factory) -> HostError {
+    match (&error, factory.guard.failure()) {
+        (HostError::Start(StartError::Panicked(_)), Some(halted)) => {
+            JournalError::Config(halted.to_string()).into()
+        }
+        _ => error,
+    }
+}
+
 impl Program for Typed {
     type Machine = AnyMachine;
     type Catalog = Arc<Catalog>;
@@ -117,6 +144,11 @@ impl Program for Typed {
 
     fn open(&self, host: Host, id: CopyId, opening: Opening) -> Opened {
         let kinds = Arc::clone(&self.kinds);
+        // The catalog runs no code of the program.
+        let guard = match id {
+            CopyId::CATALOG => Ok(Arc::default()),
+            _ => self.stops.admit(id),
+        };
         let timing = self
             .catalog_timing
             .filter(|_| id == CopyId::CATALOG)
@@ -128,21 +160,11 @@ impl Program for Typed {
         let archiver = self.archiver.clone();
         Box::pin(async move {
             let kind = kinds.0.get(&opening.kind);
-            let constructors = match kind {
-                Some(kind) => {
-                    kind.check(opening.policy).map_err(JournalError::Config)?;
-                    kind.constructors.clone()
-                }
-                None if id == CopyId::CATALOG => {
-                    Constructors::in_memory(|_| Catalog::default(), false)
-                }
-                None => {
-                    let why = format!("the program knows no machine {:?}", opening.kind);
-                    return Err(JournalError::Config(why).into());
-                }
-            };
+            let constructors = constructors_of(kind, id, &opening).map_err(JournalError::Config)?;
+            let guard = guard.map_err(JournalError::Config)?;
             let root = folders::of_copy(&host.dir(), &Self::name(id));
-            let factory = Arc::new(constructors.factory(opening.name.clone(), root, &accepted));
+            let factory = constructors.factory(opening.name.clone(), root, &accepted);
+            let factory = Arc::new(factory.guarded_by(guard));
             if let Some(folders) = factory.folders() {
                 host.keep_space_of(Arc::downgrade(folders));
             }
@@ -161,7 +183,8 @@ impl Program for Typed {
                 LastReserve::Leaves
             };
             let log = log.has_catalog(opening.has_catalog);
-            let node = open_copy(&host, &Self::name(id), log, opening.founds).await?;
+            let node = open_copy(&host, &Self::name(id), log, opening.founds).await;
+            let node = node.map_err(|error| name_command(error, &factory))?;
             #[cfg(feature = "archive")]
             if let Some(archiver) = archiver {
                 archiver.follow(id, &node, opening.policy, constructors.build());
@@ -196,6 +219,12 @@ impl Program for Typed {
         };
         #[cfg(feature = "simulation")]
         crate::runtime::simulated::check_copy(&factory.log.name, &state.copy);
+        // This begins the measurement of a command that may hang.
+        factory.guard.running();
+        if factory.guard.is_fenced() {
+            // A fence halts the machine at any command.
+            state.copy.halted = factory.guard.failure();
+        }
         if let Some(builds) = &factory.builds {
             builds.describe(&mut state.copy);
         }
@@ -210,6 +239,10 @@ impl Program for Typed {
         }
     }
 
+    fn describe_closed(&self, id: CopyId, copy: &mut CopyState) {
+        self.stops.describe_closed(id, copy);
+    }
+
     #[cfg(feature = "archive")]
     fn on_message(&mut self, _: NodeId, message: &[u8]) {
         if let (Some(archiver), Some(request)) =
@@ -221,6 +254,7 @@ impl Program for Typed {
 
     fn publish(driver: &mut Driver<Self>) {
         let mut health = driver.keeper().view();
+        driver.program.stops.follow(driver, &health);
         let logs = local_logs(driver).into_iter();
         let now = driver.now();
         let service = driver.program.service.update(now, &health, logs);

@@ -14,6 +14,7 @@ use tokio::time::timeout;
 use super::kind::Kinds;
 use super::leadership::Fence;
 use super::machine::AnyMachine;
+use super::stops::StoppedCopies;
 use crate::Node;
 use crate::log::retries::{NO_ANSWER, Retrying};
 use crate::remote::calls::{Calls, Presence, Service};
@@ -162,6 +163,7 @@ pub(super) struct Front {
     pub(super) view: watch::Receiver<View>,
     pub(super) kinds: Arc<Kinds>,
     pub(super) request_bytes_max: u64,
+    pub(super) stopped: StoppedCopies,
 }
 
 /// Catalog in which a name was looked up, and the log that has it.
@@ -307,6 +309,19 @@ impl Front {
         }
     }
 
+    /// Answers a call that names no running log.
+    async fn call_of_host(&self, request: Request) -> Answer {
+        if request.call != Call::Find {
+            let catalog = Arc::clone(&self.view.borrow().catalog);
+            return self
+                .stopped
+                .call(&catalog, request.call, &request.body)
+                .await;
+        }
+        let lookup = postcard::from_bytes(&request.body).map_err(|_| RequestError::UNDECODABLE)?;
+        Ok((0, self.look_up(lookup).await.ok_or(NO_ANSWER)?.encode()))
+    }
+
     async fn call(&self, request: Request) -> Answer {
         // Requests from this process pass no port, and must not succeed only while the log is here.
         let (bytes, limit) = (request.body.len() as u64, self.request_bytes_max);
@@ -314,10 +329,8 @@ impl Front {
             return Err(RequestError::TooLarge { bytes, limit });
         }
         let Some(target) = request.to else {
-            let lookup = postcard::from_bytes(&request.body).ok();
-            let lookup = lookup.filter(|_| request.call == Call::Find);
-            let found = Box::pin(self.look_up(lookup.ok_or(RequestError::UNDECODABLE)?)).await;
-            return Ok((0, found.ok_or(NO_ANSWER)?.encode()));
+            // Boxed, so that the future of a command stays small.
+            return Box::pin(self.call_of_host(request)).await;
         };
         let Request { call, body, .. } = request;
         let mut call = self.with_read_level(target, call);

@@ -386,6 +386,14 @@ impl<P: Program> Driver<P> {
             }
             copy.is_open
         });
+        for (id, copy) in self
+            .local
+            .copies
+            .iter_mut()
+            .filter(|(_, copy)| !copy.is_open)
+        {
+            self.program.describe_closed(*id, copy);
+        }
         if !self.open.contains_key(&CopyId::CATALOG) {
             self.log = None;
             self.looked_at = None;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_cluster::{Catalog, CopyId, LogState, Opening, Order};
+use quorate_cluster::{Catalog, CopyId, CopyState, LogState, Opening, Order};
 use quorate_core::{NodeId, StateMachine};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -50,6 +50,9 @@ pub trait Program: Sized + Send + 'static {
 
     /// Completes the state of a copy.
     fn describe(&self, _id: CopyId, _copy: &Self::Copy, _state: &mut LogState) {}
+
+    /// Does the same for a copy that is not open.
+    fn describe_closed(&self, _id: CopyId, _copy: &mut CopyState) {}
 
     /// Takes a message that another host has sent with [`Driver::broadcast`].
     fn on_message(&mut self, _from: NodeId, _message: &[u8]) {}

@@ -433,6 +433,27 @@ impl Host {
         .await
     }
 
+    /// Passes the files and the records of a named log to `read`, which may block. It fails if the
+    /// log changes them meanwhile.
+    #[cfg(feature = "policy")]
+    pub(crate) async fn read_files<T: Send + 'static>(
+        &self,
+        name: &str,
+        read: impl FnOnce(
+            crate::runtime::any_disk::AnyDisk,
+            operations::Records,
+        ) -> Result<T, StartError>
+        + Send
+        + 'static,
+    ) -> Result<T, HostError> {
+        let named = named(name)?;
+        self.call(
+            name,
+            |state| async move { state.read_files(named, read).await },
+        )
+        .await
+    }
+
     /// Works on a log in a task of its own, so that a caller that gives up leaves nothing half done.
     async fn call<T: Send + 'static, F>(
         &self,

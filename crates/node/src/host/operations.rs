@@ -38,6 +38,10 @@ use crate::runtime::memory::Gauge;
 use crate::runtime::system::environment;
 use crate::runtime::threads::block_for;
 
+/// Records of one log, each with its number.
+#[cfg(feature = "policy")]
+pub(super) type Records = Vec<(quorate_core::Mark, bytes::Bytes)>;
+
 /// Number of logs that recover at once, each on a thread.
 const OPENINGS_MAX: usize = 4;
 
@@ -489,6 +493,28 @@ impl State {
             };
             Ok(blocking(export).await?)
         })
+    }
+
+    /// Passes the files and the records of a log to `read`, whether the log runs or not.
+    #[cfg(feature = "policy")]
+    pub(super) async fn read_files<T: Send + 'static>(
+        &self,
+        name: LogName,
+        read: impl FnOnce(AnyDisk, Records) -> Result<T, StartError> + Send + 'static,
+    ) -> Result<T, HostError> {
+        /// On a full disk, records may never be written. The reading then fails.
+        const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
+        let parts = self.holder_of(&name)?;
+        let parts = parts.ok_or_else(|| HostError::NotFound(name.to_string()))?;
+        let _ = tokio::time::timeout(FLUSH_TIMEOUT, parts.journal.flushed(&name)).await;
+        let directory = parts.journal.directory.clone();
+        let work = move || {
+            read(
+                AnyDisk::new(directory.disk(&name)),
+                directory.records(&name)?,
+            )
+        };
+        Ok(blocking(work).await?)
     }
 
     pub(super) fn set_peer(&self, id: NodeId, address: String) {

@@ -192,6 +192,8 @@ impl Io for LogIo {
         } else {
             apply();
         }
+        #[cfg(feature = "simulation")]
+        crate::runtime::simulated::pass_standstill();
         self.heartbeats.end();
     }
 

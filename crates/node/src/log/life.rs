@@ -264,7 +264,10 @@ type Running<S> = JoinHandle<(Box<Task<S>>, StopReason)>;
 /// Runs the event loop in a task of its own, so that its panic can be reported.
 fn spawn<S: StateMachine>(mut task: Box<Task<S>>) -> Running<S> {
     let run = async move {
-        let stopped = task.run().await;
+        let running = task.run();
+        #[cfg(feature = "simulation")]
+        let running = crate::runtime::simulated::allow_standstill(running);
+        let stopped = running.await;
         (task, stopped)
     };
     #[cfg(all(feature = "simulation", tokio_unstable))]

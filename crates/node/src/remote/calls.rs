@@ -110,9 +110,12 @@ impl<S: StateMachine> Calls<S> {
     async fn other_call(&self, call: Call, body: Bytes) -> Answer {
         let node = &self.node;
         match call {
-            Call::Hello { .. } | Call::To(_) | Call::Find | Call::Cancel | Call::Query { .. } => {
-                Err(RequestError::UNDECODABLE)
-            }
+            Call::Hello { .. }
+            | Call::To(_)
+            | Call::Find
+            | Call::Cancel
+            | Call::Query { .. }
+            | Call::Stopped => Err(RequestError::UNDECODABLE),
             Call::Open { ttl } => Ok((node.open_session(ttl).await?.0, Bytes::new())),
             Call::Close { session } => {
                 node.close_session(session).await?;

@@ -37,15 +37,8 @@ impl Members {
         let patience = timeouts.patience.max(timeouts.deadline / 3);
         let opened = self.retrying.read(patience, |member| async move {
             let id = random();
-            let mut download = Download {
-                position: Position::ZERO,
-                has_lengths: false,
-                member: member.fixed().unwrap_or_else(|| member.clone()),
-                timeouts,
-                id,
-                number: 0,
-                whole: None,
-            };
+            let fixed = member.fixed().unwrap_or_else(|| member.clone());
+            let mut download = Download::new(fixed, timeouts, id);
             let position = match member
                 .call(Call::Export { id, level, after }, Bytes::new())
                 .await
@@ -73,6 +66,18 @@ impl Members {
 impl Download {
     /// Number of downloads after which a call fails, if each has lost its member.
     pub(crate) const ATTEMPTS_MAX: usize = 3;
+
+    pub(super) const fn new(member: Member, timeouts: SessionConfig, id: u64) -> Self {
+        Self {
+            position: Position::ZERO,
+            has_lengths: false,
+            member,
+            timeouts,
+            id,
+            number: 0,
+            whole: None,
+        }
+    }
 
     /// Returns the next piece, or `None` behind the last. It waits for as long as the connection
     /// lives, because encoding a large state may take any time.

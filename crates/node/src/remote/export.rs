@@ -87,21 +87,21 @@ pub(crate) fn chunks_of(
 /// Request for the piece with this number.
 type Wanted = (u64, oneshot::Sender<Result<Bytes, RequestError>>);
 
-/// The export of one member. There is one at a time, because it may need as much memory as the state.
-pub(super) struct Exports {
+/// The export of one member, or of the stopped copies of a host. There is one at a time, because it may need as much memory as the state.
+pub(crate) struct Exports {
     turn: Arc<Semaphore>,
     /// Id that the client has drawn, and the queue of the task that answers it.
     open: Mutex<Option<(u64, mpsc::Sender<Wanted>)>>,
 }
 
 /// An export that has yet to get its snapshot.
-pub(super) struct Turn {
+pub(crate) struct Turn {
     permit: OwnedSemaphorePermit,
     requests: mpsc::Receiver<Wanted>,
 }
 
 impl Exports {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             turn: Semaphore::new(1).into(),
             open: Mutex::default(),
@@ -110,14 +110,14 @@ impl Exports {
 
     /// Begins an export, unless there is another. The client can end it from now on, because a
     /// request that was held up arrives together with its end.
-    pub(super) fn take_turn(&self, id: u64) -> Option<Turn> {
+    pub(crate) fn take_turn(&self, id: u64) -> Option<Turn> {
         let permit = Arc::clone(&self.turn).try_acquire_owned().ok()?;
         let (sender, requests) = mpsc::channel(1);
         *lock(&self.open) = Some((id, sender));
         Some(Turn { permit, requests })
     }
 
-    pub(super) fn open(turn: Turn, snapshot: Box<dyn SnapshotSource>, has_lengths: bool) {
+    pub(crate) fn open(turn: Turn, snapshot: Box<dyn SnapshotSource>, has_lengths: bool) {
         let Turn {
             permit,
             mut requests,
@@ -145,7 +145,7 @@ impl Exports {
     }
 
     /// Returns a piece, which is empty behind the last. The first has number zero.
-    pub(super) async fn piece(&self, id: u64, number: u64) -> Result<Bytes, RequestError> {
+    pub(crate) async fn piece(&self, id: u64, number: u64) -> Result<Bytes, RequestError> {
         let open = lock(&self.open).clone().filter(|(open, _)| *open == id);
         let (_, requests) = open.ok_or(NO_ANSWER)?;
         let (answer, piece) = oneshot::channel();
@@ -156,7 +156,7 @@ impl Exports {
         piece.await.unwrap_or(Err(NO_ANSWER))
     }
 
-    pub(super) fn close(&self, id: u64) {
+    pub(crate) fn close(&self, id: u64) {
         lock(&self.open).take_if(|(open, _)| *open == id);
     }
 }

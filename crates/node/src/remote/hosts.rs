@@ -210,6 +210,40 @@ impl Hosts {
     }
 }
 
+/// Way to one host, for calls that concern no running log.
+#[cfg(feature = "policy")]
+pub(crate) struct OneHost {
+    member: Member,
+    timeouts: crate::SessionConfig,
+}
+
+#[cfg(feature = "policy")]
+impl Hosts {
+    /// Returns the way to a host that `found` names.
+    pub(crate) fn one(&self, found: &Found, id: NodeId) -> Option<OneHost> {
+        let places = &found.details.as_ref()?.places;
+        let place = places.iter().position(|place| place.id == id)?;
+        let (remote, _) = self.learn(found).into_iter().nth(place)?;
+        Some(OneHost {
+            member: Member::At(remote, None),
+            timeouts: self.config.timeouts,
+        })
+    }
+}
+
+#[cfg(feature = "policy")]
+impl OneHost {
+    /// Sends a call once, and waits for as long as the connection lives.
+    pub(crate) async fn call(&self, call: Call, body: bytes::Bytes) -> super::messages::Answer {
+        self.member.call(call, body).await
+    }
+
+    /// Returns the reader of an export that the host has begun.
+    pub(crate) fn download(&self, id: u64) -> super::download::Download {
+        super::download::Download::new(self.member.clone(), self.timeouts, id)
+    }
+}
+
 /// Continues the [`refresh`] of a client that outlives its runtime.
 struct Refreshing(Weak<Hosts>);
 

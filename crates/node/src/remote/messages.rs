@@ -79,6 +79,9 @@ pub(crate) enum Call {
     /// Commits an entry without effect. The answer is a log index that includes it, and the origin
     /// of a restored log. Older programs refuse it as undecodable.
     Touch,
+    /// The body is a request about a copy that may not run, so no [`Call::To`] precedes it, nor
+    /// the calls for its export. Older programs refuse it as undecodable.
+    Stopped,
 }
 
 /// One history of one log of a cluster.
@@ -315,6 +318,7 @@ mod tests {
             (None, Call::Find, b"\x05\x08"),
             (None, Call::Cancel, b"\x05\x0f"),
             (None, Call::Touch, b"\x05\x10"),
+            (None, Call::Stopped, b"\x05\x11"),
         ] {
             let body = Bytes::new();
             let mut head = Vec::new();

@@ -36,7 +36,7 @@ pub(crate) fn open_directory(dir: &Path) -> Result<AnyDisk, JournalError> {
 }
 
 /// Creates a directory with its parents, if it is missing.
-#[cfg(feature = "archive")]
+#[cfg(feature = "policy")]
 pub(crate) fn create_directory(dir: &Path) -> io::Result<()> {
     #[cfg(feature = "simulation")]
     if let Some(directory) = Directory::at(dir) {

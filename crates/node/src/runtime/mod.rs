@@ -21,9 +21,11 @@ pub(crate) mod system;
 pub mod tasks;
 pub(crate) mod threads;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use quorate_host::engine::panic_message;
 use tracing::Span;
 
 use crate::error::StartError;
@@ -44,6 +46,15 @@ where
     StartError: From<E>,
 {
     let span = Span::current();
-    let done = tasks::spawn_blocking(move || span.in_scope(work)).await;
-    Ok(done.map_err(|error| StartError::Panicked(error.to_string()))??)
+    let done = tasks::spawn_blocking(move || catch_panic(|| span.in_scope(work))).await;
+    let done = done.unwrap_or_else(|error| Err(error.to_string()));
+    Ok(done.map_err(StartError::Panicked)??)
+}
+
+/// Returns the result of `work`, or the message of its panic.
+pub(crate) fn catch_panic<T>(work: impl FnOnce() -> T) -> Result<T, String> {
+    let done = catch_unwind(AssertUnwindSafe(work));
+    #[cfg(feature = "simulation")]
+    simulated::pass_standstill();
+    done.map_err(|panic| panic_message(&*panic).to_owned())
 }

@@ -37,7 +37,7 @@ pub(crate) fn suspended() -> Duration {
 }
 
 /// Returns an id of the current boot of the host, or `None` if the system does not tell one.
-fn boot() -> Option<u64> {
+pub(crate) fn boot() -> Option<u64> {
     #[cfg(feature = "simulation")]
     if let Some(process) = Process::current() {
         return Some(process.boot);
@@ -46,6 +46,21 @@ fn boot() -> Option<u64> {
     let digits: String = uuid.chars().filter(char::is_ascii_hexdigit).collect();
     let id = u128::from_str_radix(&digits, 16).ok()?;
     Some((id >> 64) as u64 ^ id as u64)
+}
+
+/// Returns a fingerprint of the running program: the size and the time of its file. Blocks.
+#[cfg(feature = "policy")]
+pub(crate) fn program() -> u64 {
+    #[cfg(feature = "simulation")]
+    if let Some(process) = Process::current() {
+        return process.program;
+    }
+    let Ok(file) = std::env::current_exe().and_then(std::fs::metadata) else {
+        return 0;
+    };
+    let changed = file.modified().ok();
+    let changed = changed.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
+    file.len().rotate_left(32) ^ changed.unwrap_or_default().as_secs()
 }
 
 #[cfg(any(target_os = "linux", target_os = "macos"))]

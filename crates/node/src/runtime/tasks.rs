@@ -120,10 +120,13 @@ pub(crate) fn leave_worker<T>(work: impl FnOnce() -> T) -> T {
     result.expect("it has run once")
 }
 
-fn delayed<T>(work: impl FnOnce() -> T + Send + 'static) -> BoxFuture<'static, T> {
+fn delayed<T: Send>(work: impl FnOnce() -> T + Send + 'static) -> BoxFuture<'static, T> {
     Box::pin(async {
         before_disk().await;
-        work()
+        let done = async { work() };
+        #[cfg(feature = "simulation")]
+        let done = super::simulated::allow_standstill(done);
+        done.await
     })
 }
 

@@ -23,6 +23,8 @@ pub(crate) struct Thread(Option<JoinHandle<()>>);
 impl Thread {
     pub(crate) fn spawn(name: &str, work: BoxFuture<'static, ()>) -> io::Result<Self> {
         if is_simulated() {
+            #[cfg(feature = "simulation")]
+            let work = crate::runtime::simulated::allow_standstill(work);
             tokio::spawn(work);
             return Ok(Self(None));
         }

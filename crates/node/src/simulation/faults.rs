@@ -172,6 +172,9 @@ impl Simulation {
         let Some(run) = self.machine(id).0.run.clone() else {
             return;
         };
+        // Two drawn deaths may hit the same call of a state machine. That would close its copy
+        // until an order, which a user's test does not give. Another program opens it again.
+        self.machine(id).0.fingerprint += 1;
         run.process.die_in_call(1 + self.random(12));
         let until = self.elapsed() + CALL_WITHIN;
         while !run.process.is_dead() && self.elapsed() < until {

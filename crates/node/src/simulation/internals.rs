@@ -9,7 +9,7 @@ use quorate_journal::MemDisk;
 use super::Simulation;
 use super::seeds::EXPECTED_PANIC;
 use crate::Cluster;
-use crate::runtime::simulated::{Process, name};
+use crate::runtime::simulated::{Process, name, stand_still};
 
 /// Returns the disk of the calling process.
 pub fn disk() -> MemDisk {
@@ -38,6 +38,18 @@ fn process() -> Rc<Process> {
 /// Lets this run go on after each panic whose message contains `text`.
 pub fn expect_panic(text: &'static str) {
     EXPECTED_PANIC.set(Some(text));
+}
+
+/// Lets the calling state machine loop for ever. Other tasks of its process go on.
+pub fn hang() -> ! {
+    stand_still()
+}
+
+/// Ends the calling process within its state machine, as an overflow of the stack does. It starts
+/// again a second later.
+pub fn abort() -> ! {
+    process().abort();
+    stand_still()
 }
 
 /// Returns `true` if a host obeys drops or moves that its catalog lacks.

@@ -36,6 +36,8 @@ pub(super) struct Machine {
     restart_at: Option<Duration>,
     /// Number of its power losses.
     boot: u64,
+    /// Fingerprint of its program.
+    pub(super) fingerprint: u64,
     dir: PathBuf,
     disk: MemDisk,
     segment_bytes: Option<u64>,
@@ -77,6 +79,7 @@ impl Machine {
             is_removed: false,
             restart_at: None,
             boot: 0,
+            fingerprint: 0,
             dir: world.dir.join(name(id)),
             disk: MemDisk::new(),
             segment_bytes: Some(SEGMENT_BYTES),
@@ -94,6 +97,7 @@ impl Machine {
         let process = Process {
             id: self.id,
             boot: self.id << 32 | self.boot,
+            program: self.fingerprint,
             dir: self.dir.clone(),
             disk: self.disk.clone(),
             segment_bytes: self.segment_bytes,
@@ -103,6 +107,7 @@ impl Machine {
             record: Rc::clone(&self.record),
             journals: RefCell::default(),
             last_call: Cell::default(),
+            has_aborted: Cell::default(),
         };
         let (jobs, queued) = mpsc::channel(1);
         let run = Rc::new(Run {
@@ -175,7 +180,7 @@ impl Machine {
     /// Ends a process that is done, and starts one that has failed again.
     pub(super) fn supervise(&mut self, network: &mut Sim<'_>) {
         let now = network.elapsed();
-        if let Some(exit) = self.run.as_ref().and_then(|run| run.exit.get()) {
+        if let Some(exit) = self.run.as_deref().and_then(Run::exit) {
             self.kill(network);
             self.is_removed = exit == Exit::Removed;
             self.restart_at = (exit == Exit::Failed).then_some(now + RESTART_AFTER);

@@ -152,7 +152,9 @@ impl Simulation {
     pub fn update(&mut self, id: u64, program: impl AsyncFn(SimulatedHost) -> Outcome + 'static) {
         self.stop(id);
         self.note(id, "gets another program");
-        self.machine(id).0.program = Program::new(program);
+        let machine = self.machine(id).0;
+        machine.program = Program::new(program);
+        machine.fingerprint += 1;
         self.restart(id);
         self.settle();
     }

@@ -37,7 +37,7 @@ impl Program {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Exit {
     Stopped,
-    /// The program has returned an error that faults can cause.
+    /// The program has aborted, or has returned an error that faults can cause.
     Failed,
     Removed,
 }
@@ -54,6 +54,12 @@ pub(super) struct Run {
 }
 
 impl Run {
+    /// Returns the reason for which the process has ended, if it has.
+    pub(super) fn exit(&self) -> Option<Exit> {
+        let aborted = self.process.has_aborted.get().then_some(Exit::Failed);
+        aborted.or(self.exit.get())
+    }
+
     pub(super) async fn main(self: Rc<Self>, program: Program, mut jobs: mpsc::Receiver<Job>) {
         self.process.begin();
         spawn_local(async move {

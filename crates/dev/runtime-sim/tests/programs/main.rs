@@ -19,6 +19,7 @@ mod process;
 mod queue;
 #[path = "../../../../quorate/examples/jobs/queue_v1.rs"]
 mod queue_v1;
+mod stopped_logs;
 #[path = "../../../../quorate/examples/jobs/sweeper.rs"]
 mod sweeper;
 

@@ -168,10 +168,8 @@ impl Cluster {
         restore: Restore,
         batch: &Batch<'_>,
     ) -> Result<LogReport> {
-        let offline = Offline {
-            kinds: Arc::clone(&self.0.front.kinds),
-            dir: self.0.host.dir().join(RESTORING),
-        };
+        let kinds = Arc::clone(&self.0.front.kinds);
+        let offline = Offline::of_kinds(kinds, self.0.host.dir().join(RESTORING));
         let built = histories.build(restore.moment, &offline, batch).await?;
         let mut report = built.report;
         report.name.clone_from(&restore.target);

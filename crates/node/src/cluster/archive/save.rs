@@ -19,9 +19,9 @@ use crate::cluster::machine::{AnyMachine, Chunks};
 use crate::embedded::files::load_catalog;
 use crate::log::machines::Machines;
 use crate::runtime::clock::unix_time;
-use crate::runtime::files;
 use crate::runtime::tasks::{boxed, spawn_blocking};
-use crate::{Cluster, StoppedLogs, StoppedMember};
+use crate::runtime::{catch_panic, files};
+use crate::{Cluster, StartError, StoppedLogs, StoppedMember};
 
 /// Number of the running logs that are saved together.
 const AT_ONCE: usize = 4;
@@ -291,10 +291,12 @@ impl StoppedHosts {
             let empty = factory
                 .empty()
                 .map_err(|error| ArchiveError::State(error.to_string()))?;
-            let factory = factory.clone();
-            let load = move |chunks: Chunks<'_>| factory.restore(chunks);
+            let loading = factory.clone();
+            let load = move |chunks: Chunks<'_>| loading.restore(chunks);
             let dir = dir.display();
-            match read_copy(logs, id, &self.catalog.logs[&id], || empty, &load) {
+            let read = || read_copy(logs, id, &self.catalog.logs[&id], || empty, &load);
+            // The entries within a snapshot may panic, too.
+            match catch_panic(read).unwrap_or_else(|why| Err(StartError::Panicked(why))) {
                 Ok(Some(copy)) => {
                     notes.extend(
                         copy.damage
@@ -314,6 +316,10 @@ impl StoppedHosts {
         }
         let Some(best) = best else {
             notes.insert(0, "no directory has a usable copy of it".to_owned());
+            notes.extend(factory.guard.failure().map(|halted| {
+                let index = halted.position;
+                format!("`Offline::skip_command` can leave out the command at index {index}")
+            }));
             return Err(ArchiveError::Refused(notes.join("; ")));
         };
         Ok((best, notes))

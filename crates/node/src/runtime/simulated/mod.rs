@@ -4,12 +4,14 @@ mod checks;
 mod directory;
 mod process;
 mod record;
+mod standstill;
 
 pub(crate) use self::checks::{check_copy, check_reply, note_repair};
 pub(super) use self::directory::Directory;
 pub(crate) use self::process::Process;
 pub use self::record::Failure;
 pub(crate) use self::record::Record;
+pub(crate) use self::standstill::{allow_standstill, pass_standstill, stand_still};
 
 /// Number of the first client. Hosts have lower ones.
 pub(crate) const FIRST_CLIENT: u64 = 101;

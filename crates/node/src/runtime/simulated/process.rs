@@ -23,6 +23,8 @@ thread_local! {
 pub(crate) struct Process {
     pub(crate) id: u64,
     pub(crate) boot: u64,
+    /// Fingerprint of its program.
+    pub(crate) program: u64,
     pub(crate) dir: PathBuf,
     pub(crate) disk: MemDisk,
     /// Size of the segments of its shared journal, unless they have the usual one.
@@ -36,6 +38,8 @@ pub(crate) struct Process {
     pub(crate) journals: RefCell<Vec<JournalSteps>>,
     /// Number of the call of its disk in which it dies.
     pub(crate) last_call: Cell<Option<u64>>,
+    /// `true` once it has ended itself.
+    pub(crate) has_aborted: Cell<bool>,
 }
 
 impl Process {
@@ -70,6 +74,14 @@ impl Process {
         drop_tasks();
         self.journals.take();
         RUNNING.with_borrow_mut(|running| running.retain(|(_, process)| process.id != self.id));
+    }
+
+    /// Ends the process from within, at the end of this step. Its disk takes no further write.
+    pub(crate) fn abort(&self) {
+        self.record.note(&format!("{} aborts", name(self.id)));
+        self.disk.freeze();
+        self.last_call.set(Some(0));
+        self.has_aborted.set(true);
     }
 
     /// Lets the disk stop for good within a later call. The next call has the number 1.

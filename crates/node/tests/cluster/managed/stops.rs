@@ -33,6 +33,77 @@ impl Queryable for Hanging {
     fn query(&self, (): ()) {}
 }
 
+/// Adds amounts, each once the test has allowed its turn.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct SlowSum(u64);
+
+/// Last turn that may end.
+static ALLOWED: (Mutex<u64>, Condvar) = (Mutex::new(0), Condvar::new());
+
+impl TypedStateMachine for SlowSum {
+    /// The amount, and its turn.
+    type Command = (u64, u64);
+    type Reply = u64;
+
+    fn apply(&mut self, _: ApplyContext, (amount, turn): (u64, u64)) -> u64 {
+        let (lock, changed) = &ALLOWED;
+        drop(changed.wait_timeout_while(lock.lock().unwrap(), PATIENCE, |allowed| *allowed < turn));
+        self.0 += amount;
+        self.0
+    }
+}
+
+impl Queryable for SlowSum {
+    type Query = ();
+    type Answer = ();
+
+    const MAY_BE_SLOW: bool = true;
+
+    fn query(&self, (): ()) {}
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
+async fn a_slow_command_is_either_skipped_or_acknowledged() {
+    let mut hosts = Hosts::new(1);
+    hosts
+        .start_with(hosts.config(1).machine("slow", SlowSum::default))
+        .await;
+    let host = &hosts[1];
+    let log = host
+        .create::<SlowSum>("a", LogSpec::default())
+        .await
+        .unwrap();
+    let allow = |number| {
+        *ALLOWED.0.lock().unwrap() = number;
+        ALLOWED.1.notify_all();
+    };
+    let shown = async || {
+        hosts
+            .until(1, |health| health.to_string().contains("skip_command"))
+            .await;
+        host.skip_command("a").await.unwrap()
+    };
+
+    let (reply, skip) = tokio::join!(log.execute(&(1, 1)), async {
+        let skip = shown().await;
+        allow(1);
+        skip
+    });
+    assert_eq!(reply.unwrap().reply, 1);
+    skip.confirm().await.unwrap_err();
+    hosts.until(1, Health::is_ok).await;
+
+    let (reply, ()) = tokio::join!(log.execute(&(10, 2)), async {
+        shown().await.confirm().await.unwrap();
+        allow(2);
+    });
+    reply.unwrap_err();
+    let log = host.log::<SlowSum>("a").await.unwrap();
+    assert_eq!(log.execute(&(100, 0)).await.unwrap().reply, 101);
+    hosts.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 #[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_copy_that_hangs_is_named_until_it_goes_on() {

@@ -70,18 +70,12 @@ pub(crate) struct Description {
 
 impl Description {
     pub(crate) fn of(log: &Log) -> Self {
-        let mut hosts = log.wanted_hosts.clone();
-        if hosts.is_empty() && log.is_pinned {
-            hosts.clone_from(&log.hosts);
-            let leader = hosts.iter().position(|host| Some(*host) == log.leader);
-            hosts.rotate_left(leader.unwrap_or(0));
-        }
         Self {
             name: log.name.clone(),
             kind: log.kind.clone(),
             policies: log.known_policies(),
             copies: Some(log.copies).filter(|_| !log.has_default_copies),
-            hosts,
+            hosts: log.named_hosts(),
             leader_zone: log.leader_zone.clone(),
             read_copies: log.read_copies.clone(),
         }

@@ -1,21 +1,25 @@
 //! The state machines of a program, and the place in which they build states.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_core::NodeId;
+use quorate_core::{NodeId, Position};
 
 use crate::ClusterConfig;
 use crate::archive::{ArchiveError, Result};
 use crate::cluster::factory::Factory;
 use crate::cluster::kind::{Kind, Kinds};
+use crate::cluster::stops::{Guard, LeftOut};
 
 /// All that a call needs to build states without a cluster.
 #[derive(Clone)]
 pub struct Offline {
     pub(in crate::cluster) kinds: Arc<Kinds>,
     pub(in crate::cluster) dir: PathBuf,
+    /// Commands to leave out, by the names of their logs.
+    left_out: BTreeMap<String, LeftOut>,
 }
 
 impl Offline {
@@ -27,10 +31,28 @@ impl Offline {
     ) -> Self {
         let dir = dir.into();
         let config = ClusterConfig::new(NodeId(1), &dir, None::<(NodeId, String)>);
+        Self::of_kinds(configure(config).kinds.into(), dir)
+    }
+
+    pub(in crate::cluster) const fn of_kinds(kinds: Arc<Kinds>, dir: PathBuf) -> Self {
         Self {
-            kinds: configure(config).kinds.into(),
+            kinds,
             dir,
+            left_out: BTreeMap::new(),
         }
+    }
+
+    /// Leaves the command at this index out of each state of the log with this name that it builds.
+    ///
+    /// It is for [`Archive::save_stopped`](crate::archive::Archive::save_stopped), if a log has lost
+    /// its quorum and that command stops it. Later commands may then get other results.
+    #[must_use]
+    pub fn skip_command(mut self, log: impl Into<String>, position: Position) -> Self {
+        self.left_out
+            .entry(log.into())
+            .or_default()
+            .insert(position, None);
+        self
     }
 
     pub(in crate::cluster) fn kind(&self, name: &str) -> Result<&Kind> {
@@ -42,10 +64,10 @@ impl Offline {
     }
 
     pub(in crate::cluster) fn factory(&self, kind: &str, log: &str) -> Result<Factory> {
-        Ok(self
-            .kind(kind)?
-            .constructors
-            .factory(log.to_owned(), self.dir.clone(), &[]))
+        let left_out = self.left_out.get(log).cloned().unwrap_or_default();
+        let constructors = &self.kind(kind)?.constructors;
+        let factory = constructors.factory(log.to_owned(), self.dir.clone(), &[]);
+        Ok(factory.guarded_by(Guard::leaving_out(left_out).into()))
     }
 }
 
