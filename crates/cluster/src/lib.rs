@@ -52,7 +52,7 @@ pub use backoff::pause_after;
 #[doc(hidden)]
 pub use catalog::Succession;
 #[doc(hidden)]
-pub use settings::Timing;
+pub use settings::{ArchiveSettings, Timing};
 #[doc(hidden)]
 pub use view::{
     Availability, Cause, CopyReadiness, Excuse, Finding, FirstLog, FirstLogTracker, Hosts, Level,

@@ -8,7 +8,7 @@ use quorate_core::{Epoch, Life, NodeId, Position, ReplicationMode, Seal};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{CopyId, HostRecord, LogId};
-use crate::settings::Timing;
+use crate::settings::{ArchiveSettings, Timing};
 use crate::view::{Archived, Troubles};
 
 /// Message of a keeper. New variants go to the end, and bytes behind one are left to later versions.
@@ -87,6 +87,10 @@ pub(crate) struct Details {
     /// and is `None` from 0.1.3, also if that has only passed the report on.
     #[serde(skip)]
     pub(crate) catalog_version: Option<u16>,
+    /// It travels behind the last [`ArchiveNote`]. `None` from a program without archives, and from
+    /// 0.1.4, also if that has only passed the report on.
+    #[serde(skip)]
+    pub(crate) archive: Option<ArchiveSettings>,
 }
 
 /// Step of a planned stop.
@@ -380,8 +384,11 @@ impl Message {
                 bytes = append(&copy.notes, bytes);
             }
             let archives = report.copies.values().map(|copy| copy.notes.archive);
-            if archives.clone().any(|note| note.0.is_some()) {
+            if details.archive.is_some() || archives.clone().any(|note| note.0.is_some()) {
                 bytes = archives.fold(bytes, |bytes, note| append(&note, bytes));
+            }
+            if details.archive.is_some() {
+                bytes = append(&details.archive, bytes);
             }
         }
         bytes.into()
@@ -403,6 +410,7 @@ impl Message {
             for copy in report.copies.values_mut() {
                 (copy.notes.archive, rest) = postcard::take_from_bytes(rest).unwrap_or_default();
             }
+            (details.archive, _) = postcard::take_from_bytes(rest).unwrap_or_default();
             report.details = Some(details);
         }
         Some(message)
@@ -464,12 +472,12 @@ mod tests {
             reuses_id: true,
             refusals: ["a".to_owned()].into(),
             last_log: LogId::new(9),
-            catalog_version: None,
             versions: [("k".to_owned(), 3)].into(),
             timing: Some(Timing {
                 election_timeout: std::time::Duration::from_secs(2),
                 lease_drift_ppm: Some(8),
             }),
+            ..Details::default()
         });
         let details = b"\x02\x01\0\0\x05\x01\x06\x01\x01\x01a\x01\x01k\x03\x01\x02\0\x01\x08\x09";
         let progress =
@@ -492,6 +500,22 @@ mod tests {
         let archived = [&bytes[..], b"\x01\x07\x08\x09\0"].concat();
         let again = Message::decode(&archived).map(|message| message.encode());
         assert_eq!(again, Some(archived.into()));
+    }
+
+    #[test]
+    fn settings_of_the_archive_have_these_bytes_at_the_end() {
+        let mut report = Report::default();
+        report.copies.entry(CopyId::CATALOG).or_default();
+        report.details = Some(Details::default());
+        let older = Message::Report(1, report.clone().into()).encode();
+        report.details.get_or_insert_default().archive = Some(ArchiveSettings {
+            keep: std::time::Duration::from_secs(60),
+            format: 1,
+        });
+        let message = Message::Report(1, report.into());
+        let bytes = [&older[..], b"\0\x01\x3c\0\x01"].concat();
+        assert_eq!(message.encode(), bytes);
+        assert_eq!(Message::decode(&bytes), Some(message));
     }
 
     #[test]

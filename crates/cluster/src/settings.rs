@@ -44,6 +44,9 @@ pub struct Settings {
     pub listens: bool,
     /// Latest version of each of the `kinds`.
     pub versions: BTreeMap<String, u16>,
+    /// `None` if the program is built without archives.
+    #[doc(hidden)]
+    pub archive: Option<ArchiveSettings>,
     /// Timing of the logs, for comparing it between the hosts.
     #[doc(hidden)]
     pub timing: Option<Timing>,
@@ -88,8 +91,19 @@ impl Settings {
             is_embedded: false,
             listens: true,
             versions: BTreeMap::new(),
+            archive: None,
             timing: None,
             is_for_tests: false,
         }
     }
+}
+
+/// What a host tells the others about its archive. Its fields never change.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ArchiveSettings {
+    /// Time for which it keeps old moments. Zero if it has no archive.
+    pub keep: Duration,
+    /// Latest version of the objects that its program knows.
+    pub format: u8,
 }

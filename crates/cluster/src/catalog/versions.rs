@@ -24,6 +24,14 @@ impl Catalog {
             .map_or(0, |versions| versions.in_force)
     }
 
+    /// Returns each kind that has a version in force, with that version.
+    #[doc(hidden)]
+    pub fn versions_in_force(&self) -> impl Iterator<Item = (&str, u16)> {
+        let all = self.versions.iter();
+        all.map(|(kind, versions)| (kind.as_str(), versions.in_force))
+            .filter(|(_, version)| *version > 0)
+    }
+
     pub(super) fn want_version(&mut self, kind: String, version: u16) -> Checked {
         let has_room = self.versions.len() < Self::LOGS_MAX || self.versions.contains_key(&kind);
         if !has_room || kind.len() > Self::NAME_BYTES_MAX {

@@ -13,6 +13,8 @@ use crate::view::{Archived, Blame, Excuse, Trouble, Troubles};
 
 /// Time over which the rate of commands is measured.
 const RATE_PERIOD: Duration = Duration::from_secs(5);
+/// Time after which a host that was never heard counts as down.
+const FIRST_REPORT_WITHIN: Duration = Duration::from_secs(60);
 
 /// Measurement of the commands that one copy applies.
 #[derive(Debug, Default)]
@@ -115,6 +117,48 @@ impl Keeper {
             .get(&id)
             .filter(|log| !log.is_in_memory())?;
         self.heard.archived(CopyId::new(id, log.birth))
+    }
+
+    /// Returns the longest time for which any host keeps old moments in the archive. `None` while
+    /// a host that may have an archive has not told its setting.
+    #[doc(hidden)]
+    pub fn longest_keep(&self) -> Option<Duration> {
+        let mut longest = Duration::ZERO;
+        for (host, _) in self.catalog.members() {
+            let Some(report) = self.heard.last_reports().find(|report| report.id == host) else {
+                if self.heard.silent_for(host) < FIRST_REPORT_WITHIN {
+                    return None;
+                }
+                continue;
+            };
+            let mut notes = report.copies.values().map(|copy| copy.notes.archive);
+            match report.details.as_ref().and_then(|details| details.archive) {
+                Some(settings) => longest = longest.max(settings.keep),
+                None if notes.any(|note| note.0.is_some()) => return None,
+                None => {}
+            }
+        }
+        Some(longest)
+    }
+
+    /// Returns `true` if each host of a log has the catalog with this serial number, and
+    /// a program that holds back
+    /// the first writes to a log that is being replaced.
+    #[doc(hidden)]
+    pub fn all_hold_first_writes(&self, id: LogId, serial: u64) -> bool {
+        let Some(log) = self.catalog.logs.get(&id) else {
+            return false;
+        };
+        let hosts = self.catalog.members().map(|(host, _)| host);
+        hosts
+            .filter(|host| self.catalog.is_on(log, *host))
+            .all(|host| {
+                self.heard.report(host).is_some_and(|report| {
+                    let details = report.details.as_ref();
+                    report.serial >= serial
+                        && details.is_some_and(|details| details.archive.is_some())
+                })
+            })
     }
 
     /// Says whether this host can be ready although this copy applies no commands.

@@ -255,6 +255,7 @@ impl Keeper {
                 timing: self.settings.timing,
                 last_log: self.catalog.last_log,
                 catalog_version: Some(Catalog::VERSION),
+                archive: self.settings.archive,
             }),
         }
     }

@@ -74,6 +74,15 @@ pub enum Trouble {
     },
     NoArchive,
     ArchiveGrows(String),
+    ArchiveConflict(String),
+    ArchiveDamaged(String),
+    LogTimeAhead {
+        minutes: u64,
+    },
+    StoreBehind {
+        seconds: u64,
+        why: String,
+    },
 }
 
 impl Trouble {
@@ -130,19 +139,31 @@ impl Trouble {
         }
     }
 
-    fn of_archive(archive: &ArchiveStatus) -> [Option<Self>; 3] {
+    fn of_archive(archive: &ArchiveStatus) -> [Option<Self>; 7] {
         // Each other number lets all hosts compute their views again.
-        let seconds = archive.behind.as_secs();
-        let seconds = seconds - seconds % 10_u64.pow(seconds.max(1).ilog10());
+        let rounded = |number: u64| number - number % 10_u64.pow(number.max(1).ilog10());
+        let seconds = rounded(archive.behind.as_secs());
         [
+            archive.conflict.clone().map(Self::ArchiveConflict),
             archive
                 .delay
                 .clone()
                 .map(|why| Self::ArchiveBehind { seconds, why }),
             archive
+                .store_delay
+                .clone()
+                .map(|(behind, why)| Self::StoreBehind {
+                    seconds: rounded(behind.as_secs()),
+                    why,
+                }),
+            archive
                 .gap
                 .map(|(after, before)| Self::ArchiveGap { after, before }),
             archive.growth.clone().map(Self::ArchiveGrows),
+            archive.damage.clone().map(Self::ArchiveDamaged),
+            archive.time_ahead.map(|ahead| Self::LogTimeAhead {
+                minutes: rounded(ahead.as_secs() / 60),
+            }),
         ]
     }
 
@@ -180,13 +201,21 @@ impl Trouble {
     pub(super) const fn is_note(&self) -> bool {
         matches!(
             self,
-            Self::Slow { .. } | Self::ArchiveGap { .. } | Self::ArchiveGrows(_)
+            Self::Slow { .. }
+                | Self::ArchiveGap { .. }
+                | Self::ArchiveGrows(_)
+                | Self::ArchiveDamaged(_)
+                | Self::LogTimeAhead { .. }
         )
     }
 
     /// Returns `true` if all copies on the host have it.
     pub(super) const fn is_of_host(&self) -> bool {
-        self.lacks_room() || matches!(self, Self::Silent | Self::CrashLoop)
+        self.lacks_room()
+            || matches!(
+                self,
+                Self::Silent | Self::CrashLoop | Self::StoreBehind { .. }
+            )
     }
 
     pub(super) const fn lacks_room(&self) -> bool {

@@ -83,7 +83,8 @@ table! {
     Self::StateDisputed { since } => "state_disputed",
         "the copies' states differ since log index {since}, and no majority agrees on one",
         step: "see that {hosts} all run. If they do, make `apply` deterministic, and restart them \
-               one at a time. If the states still differ, restore the log from a backup",
+               one at a time. If the states still differ, restore the log from a backup, which \
+               discards the writes since that backup",
         server: "see that {hosts} all run. If they do, add a member, so that a majority can decide";
     Self::BuildUnconfirmed { former, present } => "build_unconfirmed",
         "the copy on {hosts} does not serve: it has run commands of {former} again with {present}, \
@@ -99,6 +100,21 @@ table! {
     Self::ArchiveBehind { seconds, why } => "archive_behind",
         "its archive is over {seconds} s behind on {hosts}: {why}",
         step: "check that {hosts} can write to the store of the archive, and quickly enough";
+    Self::StoreBehind { seconds, why } => "archive_behind",
+        "the archive is over {seconds} s behind on {hosts}: {why}",
+        step: "check that {hosts} can write to the store of the archive, and quickly enough";
+    Self::ArchiveConflict(why) => "archive_conflict", "{hosts} cannot rely on the archive: {why}",
+        step: "delete nothing in the store. If a host lacks its mount or has another setting, \
+               correct that. If disks were set back or cloned, restart the hosts of that cluster \
+               with another directory or prefix";
+    Self::ArchiveDamaged(why) => "archive_damaged",
+        "{hosts} has found that its archive has lost objects: {why}",
+        step: "see that no rule or program deletes in the store. The cluster uploads the present \
+               state again, and `Archive::verify` names the moments that are left";
+    Self::LogTimeAhead { minutes } => "log_time_ahead",
+        "its log time is over {minutes} minutes ahead of the clock of {hosts} or of the catalog",
+        step: "check the clocks of all hosts. Until log time has slowed down to them, restore this \
+               log by an index, and not by the time of day";
     Self::ArchiveGap { after, before } => "archive_gap",
         "its archive cannot restore the indexes between {after} and {before}, which {hosts} no \
          longer had",
@@ -205,7 +221,8 @@ table! {
          up, on {empty}",
         step: "keep the directory of {kept}, which has the remaining data. Unless {empty} can get \
                the former disks back, rescue the log: stop {kept}, save the log there with \
-               `Cluster::backup_stopped`, start {kept}, and call `restore_replacing`",
+               `Cluster::backup_stopped`, start {kept}, and call `restore_replacing`. That \
+               discards the writes that only the lost copies had",
         server: "keep the directory of {kept}, which has the remaining data. Unless {empty} can \
                  get the former disks back, rescue the log: stop {kept}, save it with quorate-kv \
                  recover, then use restore --replace-shard {log}";

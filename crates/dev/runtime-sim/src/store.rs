@@ -32,6 +32,11 @@ pub struct Faults {
     /// End of the outage, in which all requests fail.
     pub down_until: Duration,
     pub requests: u64,
+    /// Time that each request takes, instead of a random one.
+    pub delay: Option<Duration>,
+    /// Part of the paths to which nothing can be written.
+    pub refused_puts: Option<&'static str>,
+    pub refuses_deletes: bool,
 }
 
 impl FaultyStore {
@@ -41,6 +46,9 @@ impl FaultyStore {
             until: Duration::ZERO,
             down_until: Duration::ZERO,
             requests: 0,
+            delay: None,
+            refused_puts: None,
+            refuses_deletes: false,
         };
         Self {
             inner: Arc::default(),
@@ -74,12 +82,10 @@ impl FaultyStore {
                 matches!(fault, Some(4..10)) || elapsed() < faults.down_until,
             )
         };
-        sleep(Duration::from_millis(millis)).await;
+        let delay = self.faults().delay;
+        sleep(delay.map_or(Duration::from_millis(millis), |delay| delay / 2)).await;
         if fails {
-            return Err(Error::Generic {
-                store: "simulated",
-                source: "no answer".into(),
-            });
+            return Err(failure("no answer"));
         }
         Ok(())
     }
@@ -92,6 +98,13 @@ impl FaultyStore {
     }
 }
 
+fn failure(why: &'static str) -> Error {
+    Error::Generic {
+        store: "simulated",
+        source: why.into(),
+    }
+}
+
 #[async_trait]
 impl ObjectStore for FaultyStore {
     async fn put_opts(
@@ -100,6 +113,10 @@ impl ObjectStore for FaultyStore {
         payload: PutPayload,
         options: PutOptions,
     ) -> Result<PutResult> {
+        let refused = self.faults().refused_puts;
+        if refused.is_some_and(|part| path.as_ref().contains(part)) {
+            return self.request(async { Err(failure("denied")) }).await;
+        }
         self.request(self.inner.put_opts(path, payload, options))
             .await
     }
@@ -123,7 +140,12 @@ impl ObjectStore for FaultyStore {
         let this = self.clone();
         let delete = move |path| {
             let this = this.clone();
-            async move { this.request(this.inner.delete(&path)).await.map(|()| path) }
+            async move {
+                if this.faults().refuses_deletes {
+                    return this.request(async { Err(failure("locked")) }).await;
+                }
+                this.request(this.inner.delete(&path)).await.map(|()| path)
+            }
         };
         paths.and_then(delete).boxed()
     }

@@ -130,6 +130,15 @@ pub struct ArchiveStatus {
     pub growth: Option<String>,
     /// Last entry before a recent gap, and the first one behind it.
     pub gap: Option<(Position, Position)>,
+    /// Reason for which the store is not this cluster's alone, or not that of all hosts.
+    pub conflict: Option<String>,
+    /// Objects that were found to be missing or damaged.
+    pub damage: Option<String>,
+    /// Distance by which log time is ahead of the clocks, if that is minutes.
+    pub time_ahead: Option<Duration>,
+    /// Longest delay that the store causes for any log of this host, and the reason. Only the copy
+    /// of the catalog has it.
+    pub store_delay: Option<(Duration, String)>,
 }
 
 /// Reason for which a snapshot was not written.

@@ -129,7 +129,7 @@ impl Cluster {
         let network = config.host.node.network.clone();
         let (view, views) = watch::channel(View::default());
         #[cfg(feature = "archive")]
-        let archiver = archive::Archiver::of(&config, &views);
+        let archiver = archive::Archiver::of(&mut config, &views);
         let host = Host::start(config.host).await?;
         config::on_listening(&mut config.settings, host.address());
         let (id, record) = (config.settings.id, config.settings.record.clone());
@@ -348,7 +348,7 @@ async fn run(
     let asker = driver.asker();
     #[cfg(feature = "archive")]
     if let Some(archiver) = &driver.program.archiver {
-        archiver.connect(asker.clone());
+        Arc::clone(archiver).connect(asker.clone());
     }
     let stopped = async move {
         let _ = stopping.changed().await;

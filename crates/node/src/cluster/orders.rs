@@ -20,7 +20,7 @@ const SHOWN_WITHIN: Duration = Duration::from_secs(5);
 
 impl Cluster {
     /// Drops a log. Its hosts delete their copies, and the name is free at once. With an archive, it
-    /// first waits up to 5 s for the last upload.
+    /// first waits up to 5 s for the last upload, and afterwards up to 2 s for the mark of its end.
     ///
     /// Returns once the hosts that are heard serve it no more. Others do so when they return.
     ///
@@ -31,11 +31,14 @@ impl Cluster {
     /// # Cancel safety
     /// A cancelled call may still be carried out. Look at the health before you repeat it.
     pub async fn drop(&self, name: &str) -> Result<(), ClusterError> {
-        let (id, _) = self.find(name).await?;
+        let found = self.find(name).await?;
         #[cfg(feature = "archive")]
         self.archive_before_drop(name).await;
-        self.order(vec![Order::Drop(id)]).await?;
-        self.until_drops_are_known().await
+        self.order(vec![Order::Drop(found.0)]).await?;
+        self.until_drops_are_known().await?;
+        #[cfg(feature = "archive")]
+        self.until_end_is_archived(found.0, &found.1).await;
+        Ok(())
     }
 
     /// Waits until no host that is heard serves a log that the catalog has dropped.

@@ -201,6 +201,8 @@ impl Cluster {
             self.until_drops_are_known()
                 .await
                 .map_err(|_| ClusterError::Unknown)?;
+            #[cfg(feature = "archive")]
+            self.until_end_is_archived(former, &log).await;
             Ok(client)
         })
     }

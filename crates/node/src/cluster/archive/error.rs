@@ -69,6 +69,10 @@ pub enum ArchiveError {
 }
 
 impl ArchiveError {
+    pub(super) const fn is_of_store(&self) -> bool {
+        matches!(self, Self::Store(_) | Self::TimedOut)
+    }
+
     pub(super) fn at(path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
         let path = path.to_owned();
         |source| Self::Io { path, source }

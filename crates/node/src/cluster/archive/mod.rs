@@ -103,6 +103,7 @@ impl Archive {
     }
 
     /// Sets how far back a log can at least be restored, from 1 s on. Default: 7 days.
+    /// If the hosts differ in this, the longest time counts.
     pub fn keep(mut self, window: Duration) -> Self {
         // Clocks cannot add any duration.
         self.window = window.min(365_000 * DAY);

@@ -9,7 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use super::ArchiveError;
 use crate::FeedEntry;
+use crate::runtime::clock::unix_time;
 
+/// Distance from the clocks from which on a log time counts as wrong.
+pub(super) const AHEAD_MAX: Duration = Duration::from_secs(120);
 /// The end of the year 9999, behind which RFC 3339 has no dates.
 const LAST_DATE: Timestamp = Timestamp(253_402_300_799_999);
 
@@ -151,6 +154,11 @@ impl fmt::Display for Span {
         }
         write!(f, "any moment from {} to {}", self.first, self.last)
     }
+}
+
+/// Returns the wall clock of this machine.
+pub(super) fn wall_time() -> Timestamp {
+    Timestamp(unix_time().as_millis() as u64)
 }
 
 /// Returns the log time that lies `age` before `now`.

@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use quorate_cluster::{HostState, LogId, LogSpec, Order};
 use quorate_core::{Position, decode_command};
+use tokio::time::{Instant, sleep};
 
 use super::batch::{Batch, Job};
 use super::format::inventory::Description;
 use super::read::Source;
 use super::read::history::Histories;
+use super::waiting::LIST_EVERY;
 use super::{Archive, ArchiveError, LogReport, Moment, Offline, Point, Result};
 use crate::cluster::restore::{self, Origin, RESTORING};
 use crate::runtime::tasks::boxed;
@@ -153,13 +155,31 @@ impl Cluster {
         if !is_own || histories.as_ref().is_ok_and(|all| is_past(all.last())) {
             return histories;
         }
-        // A log that is down gets no further, and the archive may be all that is left of it.
-        if let Err(error) = self.until_archived(name).await
-            && self.health().await.log(name).is_some_and(|log| log.serves)
-        {
-            return Err(error.into());
+        let archived = match self.until_archived(name).await {
+            Ok(position) => position,
+            Err(error) => {
+                // A log that is down gets no further, and the archive may be all that is left of
+                // it. One that is behind its archive uploads nothing.
+                let health = self.health().await;
+                let log = health.log(name);
+                if log.is_some_and(|log| log.serves && self.conflict_of(log.id).is_none()) {
+                    return Err(error.into());
+                }
+                Position::ZERO
+            }
+        };
+        // A listing may lag behind the uploads.
+        let until = Instant::now() + archive.patience();
+        loop {
+            let histories = list(archive.sources().await?).await?;
+            if histories.last().position >= archived {
+                return Ok(histories);
+            } else if until <= Instant::now() {
+                let why = format!("the store does not list the last uploads of {name:?} yet");
+                return Err(ClusterError::TimedOut(why).into());
+            }
+            sleep(LIST_EVERY).await;
         }
-        list(archive.sources().await?).await
     }
 
     async fn restore_state(

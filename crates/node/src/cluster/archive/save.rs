@@ -18,6 +18,7 @@ use crate::cluster::factory::Factory;
 use crate::cluster::machine::{AnyMachine, Chunks};
 use crate::embedded::files::load_catalog;
 use crate::log::machines::Machines;
+use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::clock::unix_time;
 use crate::runtime::tasks::{boxed, spawn_blocking};
 use crate::runtime::{catch_panic, files};
@@ -78,8 +79,8 @@ impl Archive {
     /// acknowledged. Read the [notes](LogReport::notes): they name damage.
     ///
     /// # Errors
-    /// [`ArchiveError::Refused`] if a directory is missing, or they are not of one cluster.
-    /// Otherwise as [`Cluster::backup_all`].
+    /// [`ArchiveError::Refused`] if a directory is missing or in use, or they are not of one
+    /// cluster. Otherwise as [`Cluster::backup_all`].
     ///
     /// # Cancel safety
     /// As [`Cluster::backup_all`].
@@ -138,6 +139,8 @@ impl Archive {
                 listed.archived = found.map_or(listed.archived, |number| done[number].point);
             }
             root.write(&mut inventory).await?;
+            // A store may refuse to delete, and the next call tries again.
+            let _ = self.store.delete(root.outdated()).await;
         }
         outcome
     }
@@ -242,12 +245,31 @@ struct StoppedHosts {
     hosts: Vec<(PathBuf, StoppedLogs)>,
     /// A line for each directory that cannot be used.
     notes: Vec<String>,
+    _locks: Vec<AnyDisk>,
+}
+
+/// Locks the directories of hosts. A running host would acknowledge writes that a rescue lacks.
+fn lock_all(dirs: &[PathBuf]) -> Result<Vec<AnyDisk>> {
+    let mut locks = Vec::new();
+    for dir in std::collections::BTreeSet::from_iter(dirs) {
+        match files::exists(&dir.join("lock")).then(|| files::open_directory(dir)) {
+            Some(Ok(lock)) => locks.push(lock),
+            Some(Err(quorate_journal::JournalError::Locked { .. })) => {
+                let why = format!("{} is in use: stop its host first", dir.display());
+                return Err(ArchiveError::Refused(why));
+            }
+            // A directory without a lock, or on a read-only disk, has no host either.
+            Some(Err(_)) | None => {}
+        }
+    }
+    Ok(locks)
 }
 
 type Copy = StoppedMember<AnyMachine>;
 
 impl StoppedHosts {
     fn open(dirs: Vec<PathBuf>) -> Result<Self> {
+        let locks = lock_all(&dirs)?;
         let mut catalogs = Vec::<(u64, Catalog)>::new();
         let mut hosts = Vec::new();
         let mut notes = Vec::new();
@@ -280,6 +302,7 @@ impl StoppedHosts {
             catalog,
             hosts,
             notes,
+            _locks: locks,
         })
     }
 

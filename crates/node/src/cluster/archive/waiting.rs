@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use object_store::path::Path;
-use quorate_cluster::{Archived, LogId};
+use quorate_cluster::{Archived, Log, LogId, Trouble};
 use quorate_core::{Position, encode_command};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::format::inventory::Key;
-use super::format::name::{Content, Series};
+use super::format::name::Content;
+use super::moment::{AHEAD_MAX, before, wall_time};
 use super::upload::UploadRequest;
-use super::{Archive, ArchiveError, Point};
+use super::{Archive, ArchiveError};
 use crate::cluster::view::RETRY_AFTER;
 use crate::embedded::Program;
 use crate::remote::Members;
@@ -21,8 +22,10 @@ use crate::{Applied, Cluster, ClusterError};
 
 /// Longest time for which a drop waits for the archive.
 const DROP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time between two looks for a new base.
-const LIST_EVERY: Duration = Duration::from_secs(1);
+/// Longest time for which it then waits for the mark of the end.
+const END_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time between two looks for a new object.
+pub(super) const LIST_EVERY: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Returns the archive in this host's config, set to read [this cluster](Archive::of_cluster).
@@ -57,7 +60,9 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ClusterError::TimedOut`] if the log takes no writes, or after twice the
-    /// [interval](Archive::upload_every) and 10 s. Otherwise as [`Self::log`] and [`Self::archive`].
+    /// [interval](Archive::upload_every) and 10 s. [`ClusterError::Refused`] while the health has
+    /// the problem `archive_conflict` for this log or the catalog. Otherwise as [`Self::log`] and
+    /// [`Self::archive`].
     ///
     /// # Cancel safety
     /// Safe to cancel: it changes no state.
@@ -92,7 +97,9 @@ impl Cluster {
         let until = Instant::now() + self.archive().await?.patience();
         loop {
             let archived = self.request_upload(id, position, false).await?;
-            if archived.is_some_and(|archived| archived.position >= position) {
+            if let Some(why) = self.conflict_of(id).or(self.conflict_of(LogId::CATALOG)) {
+                return Err(ClusterError::Refused(why));
+            } else if archived.is_some_and(|archived| archived.position >= position) {
                 return Ok(());
             } else if until <= Instant::now() {
                 let why = format!("the archive of {name:?} is behind: look at the health");
@@ -100,6 +107,18 @@ impl Cluster {
             }
             sleep(RETRY_AFTER).await;
         }
+    }
+
+    /// Returns the finding by which the uploads of a log, or with the catalog all, cannot be
+    /// trusted.
+    pub(super) fn conflict_of(&self, id: LogId) -> Option<String> {
+        let view = self.0.front.view.borrow();
+        let mut findings = view.health.findings.iter();
+        let found = findings.find(|finding| {
+            finding.about.log() == Some(id)
+                && matches!(finding.trouble(), Some(Trouble::ArchiveConflict(_)))
+        });
+        found.map(ToString::to_string)
     }
 
     /// Asks the leader of a log for a piece or a base with this index. The request may get lost.
@@ -156,33 +175,44 @@ impl Cluster {
         Ok((id, key.folder(self.cluster_id().await?)))
     }
 
-    /// Lets the archive catch up with a log that is about to be dropped, and marks its end. Returns
-    /// `false` if that fails.
-    pub(in crate::cluster) async fn archive_before_drop(&self, name: &str) -> bool {
-        let Some(archiver) = &self.0.archiver else {
-            return true;
-        };
+    /// Waits a moment for the mark with which the last leader of a dropped log ends its archive.
+    pub(in crate::cluster) async fn until_end_is_archived(&self, id: LogId, log: &Log) {
         let marked = boxed(async {
-            let (id, folder) = self.folder_of(name).await?;
-            let position = self.until_archived(name).await?;
-            let reported = self
-                .request_upload(id, position, false)
-                .await?
-                .unwrap_or_default();
-            let end = Series::default().object(Point::new(position, reported.time), Content::End);
-            archiver
-                .archive
-                .store
-                .put(&end.path(&folder), Vec::new())
-                .await
+            let store = &self.0.archiver.as_ref()?.archive.store;
+            let key = Key::of(id, log).filter(|_| !log.is_in_memory())?;
+            let folder = key.folder(self.cluster_id().await.ok()?);
+            // The drop has just committed an entry.
+            let since = before(wall_time(), AHEAD_MAX);
+            loop {
+                let objects = store.objects(&folder, since).await.ok()?;
+                if objects.iter().any(|object| object.content == Content::End) {
+                    return Some(());
+                }
+                sleep(2 * RETRY_AFTER).await;
+            }
         });
-        let is_done = match timeout(DROP_TIMEOUT, marked).await {
+        // Without the mark, a restore asks for a moment.
+        let _ = timeout(END_TIMEOUT, marked).await;
+    }
+
+    /// Lets the archive catch up with a log that is about to be dropped. Returns `false` if that
+    /// fails.
+    pub(in crate::cluster) async fn archive_before_drop(&self, name: &str) -> bool {
+        if self.0.archiver.is_none() {
+            return true;
+        }
+        let archived = boxed(async {
+            let (id, log) = self.find(name).await?;
             // There is nothing to archive of a log that has never served, or is in memory.
-            Ok(Err(ArchiveError::Cluster(
-                ClusterError::NotFound(_) | ClusterError::Refused(_),
-            ))) => true,
-            outcome => matches!(outcome, Ok(Ok(()))),
-        };
+            if Key::of(id, &log).is_some() && !log.is_in_memory() {
+                self.until_archived(name).await?;
+            }
+            Ok(())
+        });
+        let is_done = matches!(
+            timeout(DROP_TIMEOUT, archived).await,
+            Ok(Ok(()) | Err(ClusterError::NotFound(_)))
+        );
         if !is_done {
             tracing::warn!(
                 log = name,

@@ -1,6 +1,7 @@
 //! The archive, one hazard at a time. `sim --log runtime --archive` mixes faults at random.
 
 mod damage;
+mod mistakes;
 mod restores;
 mod saves;
 mod uploads;
@@ -13,10 +14,11 @@ use quorate::archive::object_store::ObjectStore;
 use quorate::archive::object_store::path::Path;
 use quorate::archive::{Archive, ArchiveError, Moment, Offline};
 use quorate::simulation::internals::root;
-use quorate::simulation::{SimulatedHost, Simulation};
+use quorate::simulation::{SimulatedHost, Simulation, elapsed};
 use quorate::{Cluster, ClusterConfig, LogSpec, Position, ReadLevel, StateMachine};
 use quorate_runtime_sim::list::List;
 use quorate_runtime_sim::store::FaultyStore;
+use tokio::time::sleep;
 
 use crate::Result;
 
@@ -109,6 +111,19 @@ async fn objects(store: &dyn ObjectStore, part: &str) -> Vec<Path> {
     all.retain(|path| path.as_ref().contains(part));
     all.sort();
     all
+}
+
+/// Waits until the health of a host has this text, for at most a minute.
+async fn until_health_says(cluster: &Cluster, text: &str) {
+    let until = elapsed() + 60 * SECOND;
+    loop {
+        let health = cluster.health().await.to_string();
+        if health.contains(text) {
+            return;
+        }
+        assert!(elapsed() < until, "{text:?} is not in: {health}");
+        sleep(SECOND / 2).await;
+    }
 }
 
 #[track_caller]

@@ -137,6 +137,16 @@ pub(super) const WITH_CATALOG: &[Case] = &[
     ("archive_grows", |scene| {
         scene.copy(1).archive.get_or_insert_default().growth = Some("denied".into());
     }),
+    ("archive_conflict", |scene| {
+        scene.copy(1).archive.get_or_insert_default().conflict = Some("later entries".into());
+    }),
+    ("archive_damaged", |scene| {
+        scene.copy(1).archive.get_or_insert_default().damage = Some("a base".into());
+    }),
+    ("log_time_ahead", |scene| {
+        let ahead = std::time::Duration::from_secs(600);
+        scene.copy(1).archive.get_or_insert_default().time_ahead = Some(ahead);
+    }),
     ("archive_gap", |scene| {
         let archive = scene.copy(1).archive.get_or_insert_default();
         archive.gap = Some((Position(2), Position(7)));

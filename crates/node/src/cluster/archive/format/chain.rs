@@ -3,11 +3,11 @@
 //! A primary that was replaced may go on uploading entries that the log has lost. So the series of
 //! the highest epoch counts, and of each earlier one only what a link takes over.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::Position;
+use quorate_core::{Position, Timestamp};
 
-use super::name::Object;
+use super::name::{Content, Object};
 use crate::archive::{Point, Span};
 
 /// Bases and pieces of one log, by the index at which they start. A base stands before a piece.
@@ -18,6 +18,15 @@ pub(crate) struct Chain(pub(crate) Vec<Object>);
 pub(crate) struct Stretch<'a> {
     pub(crate) span: Span,
     pub(crate) objects: &'a [Object],
+}
+
+/// Entries that a chain lacks.
+pub(crate) struct Gap {
+    /// `None` if the chain begins with a piece whose base is missing.
+    pub(crate) after: Option<Point>,
+    pub(crate) before: Point,
+    /// `false` if they were never uploaded.
+    pub(crate) is_loss: bool,
 }
 
 impl Chain {
@@ -54,6 +63,47 @@ impl Chain {
         }
         chain.sort_by_key(|object| (object.start().position, object.last.position));
         Self(chain)
+    }
+
+    /// Removes the bases of which `listed` lacks a part, and returns them.
+    pub(crate) fn remove_incomplete(&mut self, listed: &[Object]) -> Vec<Object> {
+        let key = |object: &Object| match object.content {
+            Content::Part { attempt, number } => Some((object.last, attempt, number)),
+            _ => None,
+        };
+        let parts: BTreeSet<_> = listed.iter().filter_map(key).collect();
+        let lacks_part = |object: &mut Object| {
+            let mut needed = object.parts().filter_map(|part| key(&part));
+            needed.any(|part| !parts.contains(&part))
+        };
+        self.0.extract_if(.., lacks_part).collect()
+    }
+
+    pub(crate) fn gaps(&self) -> Vec<Gap> {
+        let mut gaps = Vec::new();
+        let mut after = None::<Point>;
+        for object in &self.0 {
+            let before = object.start();
+            let is_first_base = after.is_none() && !object.is_piece();
+            if before.position > after.unwrap_or_default().position
+                && !is_first_base
+                && !object.is_saved()
+            {
+                gaps.push(Gap {
+                    after,
+                    before,
+                    is_loss: !object.base().is_some_and(|base| base.follows_gap),
+                });
+            }
+            after = after.max(Some(object.last));
+        }
+        gaps
+    }
+
+    /// Returns its newest base up to this log time. No later moment needs an object before that.
+    pub(crate) fn base_at(&self, time: Timestamp) -> Option<Object> {
+        let is_old = |object: &&Object| !object.is_piece() && object.last.time <= time;
+        self.0.iter().rfind(is_old).copied()
     }
 
     /// Returns its last entry, whether or not that can be restored.

@@ -209,6 +209,8 @@ pub(crate) struct ClusterFolder {
     store: Store,
     pub(crate) cluster: u64,
     versions: BTreeSet<Version>,
+    /// Inventories that were deleted since the listing. A later one may lag, and still show them.
+    deleted: BTreeSet<Version>,
     folders: BTreeSet<Key>,
 }
 
@@ -224,6 +226,7 @@ impl ClusterFolder {
             store: store.clone(),
             cluster,
             versions: objects.filter_map(Version::parse).collect(),
+            deleted: BTreeSet::new(),
             folders: folders.filter_map(Key::parse).collect(),
         })
     }
@@ -286,27 +289,36 @@ impl ClusterFolder {
         Ok(())
     }
 
-    /// Writes an inventory, and deletes the earlier ones but for one. A reader may have listed that.
+    /// Returns the latest of its inventories that `known` lacks, and has not deleted.
+    pub(crate) fn latest_beside(&self, known: &Self) -> Option<Version> {
+        let others = self.versions.difference(&known.versions);
+        let others = others.filter(|version| !known.deleted.contains(version));
+        others.max_by_key(|version| version.time).copied()
+    }
+
     pub(crate) async fn write(&mut self, inventory: &mut Inventory) -> Result<()> {
         inventory.version.time = inventory.version.time.plus_millis(1);
         self.versions.insert(inventory.version);
         let path = inventory.version.path(self.cluster);
-        self.store
-            .put(&path, vec![encode(inventory).into()])
-            .await?;
-        let earlier: Vec<_> = self
-            .versions
-            .range(..inventory.version)
-            .rev()
-            .skip(1)
-            .copied()
-            .collect();
-        let paths = earlier
-            .iter()
-            .map(|version| version.path(self.cluster))
-            .collect();
-        self.store.delete(paths).await?;
-        self.versions.retain(|version| !earlier.contains(version));
-        Ok(())
+        self.store.put(&path, vec![encode(inventory).into()]).await
+    }
+
+    /// Returns the inventories before the last two, oldest first. A reader may have listed the
+    /// last but one.
+    pub(crate) fn outdated(&self) -> Vec<Path> {
+        let count = self.versions.len().saturating_sub(2);
+        let outdated = self.versions.iter().take(count);
+        outdated.map(|version| version.path(self.cluster)).collect()
+    }
+
+    /// Forgets inventories that were deleted.
+    pub(crate) fn forget(&mut self, deleted: &[Path]) {
+        let deleted: BTreeSet<_> = deleted.iter().collect();
+        let is_deleted = |version: &&Version| deleted.contains(&version.path(self.cluster));
+        let gone: Vec<_> = self.versions.iter().filter(is_deleted).copied().collect();
+        for version in gone {
+            self.versions.remove(&version);
+            self.deleted.insert(version);
+        }
     }
 }

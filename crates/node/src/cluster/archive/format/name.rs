@@ -39,7 +39,8 @@ pub(crate) enum Content {
     Part { attempt: u32, number: u32 },
     /// Last part of a base. It is written when all others are.
     Base(Base),
-    /// Nothing. It tells that the archive had caught up before the log was dropped.
+    /// Nothing. It tells that the log was dropped behind this entry. Release 0.1.4 writes it before
+    /// the drop, which may then fail. So it counts only if no entry follows.
     End,
 }
 

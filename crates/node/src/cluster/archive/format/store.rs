@@ -89,6 +89,9 @@ impl Store {
     }
 
     pub(crate) async fn delete(&self, paths: Vec<Path>) -> Result<()> {
+        if paths.is_empty() {
+            return Ok(());
+        }
         let mut deleted = self.0.delete_stream(stream::iter(paths).map(Ok).boxed());
         loop {
             match in_time(deleted.try_next()).await {

@@ -1,5 +1,7 @@
 //! The way from a name and a moment to the objects that give its state.
 
+use std::time::Duration;
+
 use object_store::path::Path;
 use quorate_core::{Position, Restored, Rng, Timestamp};
 
@@ -9,6 +11,7 @@ use crate::archive::batch::Batch;
 use crate::archive::format::chain::Chain;
 use crate::archive::format::inventory::{Description, Listed};
 use crate::archive::format::name::{Content, Object};
+use crate::archive::moment::{AHEAD_MAX, wall_time};
 use crate::archive::{Archive, ArchiveError, LogReport, Moment, Point, Result, Span};
 use crate::cluster::machine::AnyMachine;
 use crate::cluster::restore::SKIPPED;
@@ -22,6 +25,8 @@ pub(crate) struct History {
     pub(super) listed: Listed,
     /// Objects that are not known to be damaged.
     pub(super) chain: Chain,
+    /// Bases that have lost a part.
+    pub(super) incomplete: Vec<Object>,
     /// Last entry that was ever archived.
     pub(super) last: Point,
     /// `true` if the archive had caught up before a drop.
@@ -31,8 +36,9 @@ pub(crate) struct History {
 impl History {
     pub(super) async fn list(archive: &Archive, folder: Path, listed: &Listed) -> Result<Self> {
         let objects = archive.store.objects(&folder, Timestamp::ZERO).await?;
-        let chain = Chain::of(&objects);
+        let mut chain = Chain::of(&objects);
         let found = chain.last().unwrap_or_default();
+        let incomplete = chain.remove_incomplete(&objects);
         let ends = objects
             .iter()
             .filter(|object| object.content == Content::End);
@@ -44,14 +50,40 @@ impl History {
             folder,
             listed: listed.clone(),
             chain,
+            incomplete,
             last: if lacks_end { known } else { found },
             // A saved state never claims to be the last.
-            has_end: end.is_some() || objects.iter().all(Object::is_saved),
+            has_end: end.is_some_and(|end| end.position >= found.position)
+                || objects.iter().all(Object::is_saved),
         })
     }
 
     pub(super) const fn may_lack_end(&self) -> bool {
         self.listed.ended.is_some() && !self.has_end
+    }
+
+    /// Returns the reason for which `time` may mean another state than the log had at that time of
+    /// day. One start with a wrong clock can set log time ahead for months.
+    fn doubt_about(&self, time: Timestamp) -> Option<String> {
+        let Listed {
+            archived,
+            idle_until,
+            ..
+        } = self.listed;
+        let now = wall_time();
+        let mut ahead = self.last.time.0.saturating_sub(now.0);
+        if idle_until != Timestamp::ZERO {
+            ahead = ahead.max(archived.time.0.saturating_sub(idle_until.0));
+        }
+        let ahead = Duration::from_millis(ahead);
+        // A time that is still to come can only be a log time.
+        (ahead >= AHEAD_MAX && time <= now).then(|| {
+            format!(
+                "its log time is {} minutes ahead of the clocks, so a time of day would give too \
+                 early a state: choose an index, or `Moment::before` a command",
+                ahead.as_secs() / 60
+            )
+        })
     }
 
     /// Returns a number that tells the state at `point` from any other, also in other archives.
@@ -199,6 +231,11 @@ impl Histories {
         batch: &Batch<'_>,
     ) -> Result<Built> {
         let number = self.at(moment)?;
+        if let Moment::Time(time) = moment
+            && let Some(why) = self.0[number].doubt_about(time)
+        {
+            return Err(self.unavailable(why));
+        }
         let moment = match moment {
             Moment::Point(point) => Moment::Index(point.position),
             other => other,

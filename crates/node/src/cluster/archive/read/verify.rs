@@ -5,8 +5,10 @@ use super::replay::{Failure, Replay};
 use super::{Offline, Source};
 use crate::archive::batch::{Batch, Job};
 use crate::archive::error::list;
-use crate::archive::format::inventory::Listed;
+use crate::archive::format::chain::Gap;
+use crate::archive::format::inventory::{Description, Listed};
 use crate::archive::format::name::Object;
+use crate::archive::moment::{before, wall_time};
 use crate::archive::{Archive, LogReport, Moment, Point, Result};
 use crate::runtime::tasks::{boxed, spawn_blocking};
 use object_store::path::Path;
@@ -88,8 +90,19 @@ async fn verify(
     if !faults.is_empty() {
         // The cluster may have deleted expired objects meanwhile.
         let later = History::list(batch.archive, folder, listed).await?;
-        let oldest = later.chain.0.first().map(Object::start).unwrap_or_default();
+        let first = later.chain.0.iter().chain(&later.incomplete);
+        let first = first.map(Object::start).min().unwrap_or_default();
+        // Some expired objects may also have outlived their deletion.
+        let needed = later
+            .chain
+            .base_at(before(wall_time(), batch.archive.window));
+        let oldest = first.max(needed.map(|base| base.last).unwrap_or_default());
         faults.retain(|(at, _)| at.position >= oldest.position);
+        // The deletion of a whole log begins with its description.
+        let description = Description::path(&later.folder);
+        if listed.ended.is_some() && !batch.archive.store.has(&description).await? {
+            return Ok(report.with("it has expired, or was deleted"));
+        }
     }
     if faults.is_empty() {
         return Ok(report);
@@ -101,22 +114,23 @@ async fn verify(
 /// Returns the places at which objects are missing. Gaps that the uploader has left go to `notes`.
 fn find_gaps(history: &History, notes: &mut Vec<String>) -> Vec<(Point, String)> {
     let mut faults = Vec::new();
-    let mut last = None::<Point>;
-    for object in &history.chain.0 {
-        let start = object.start();
-        match (last, object.base()) {
-            _ if start.position <= last.unwrap_or_default().position || object.is_saved() => {}
-            (None, Some(_)) => {}
-            (Some(last), Some(base)) if base.follows_gap => {
-                notes.push(format!("it has a gap between {last} and {start}"));
+    for gap in history.chain.gaps() {
+        let Gap { after, before, .. } = gap;
+        match after {
+            Some(after) if !gap.is_loss => {
+                notes.push(format!("it has a gap between {after} and {before}"));
             }
             _ => faults.push((
-                last.unwrap_or(start),
-                format!("objects are missing before {start}"),
+                after.unwrap_or(before),
+                format!("objects are missing before {before}"),
             )),
         }
-        last = last.max(Some(object.last));
     }
+    for base in &history.incomplete {
+        let why = format!("a part of the base at {} is missing", base.last);
+        faults.push((base.last, why));
+    }
+    let last = history.chain.last();
     if last.unwrap_or_default() < history.last {
         faults.push((
             history.last,

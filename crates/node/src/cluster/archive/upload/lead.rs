@@ -20,6 +20,7 @@ use super::{Archiver, UploadRequest};
 use crate::Node;
 use crate::archive::format::Digest;
 use crate::archive::format::piece::Piece;
+use crate::archive::moment::AHEAD_MAX;
 use crate::archive::{ArchiveError, Point, Result};
 use crate::cluster::machine::AnyMachine;
 use crate::cluster::view::RETRY_AFTER;
@@ -49,6 +50,9 @@ pub(super) struct Lead {
     /// Closes when the lead ends.
     alive: watch::Receiver<()>,
     piece_bytes: u64,
+    /// Locked during the upload of a base, whose parts look like those of a failed one.
+    pub(super) base_upload: tokio::sync::Mutex<()>,
+    pub(super) began: Instant,
 }
 
 struct State {
@@ -61,10 +65,19 @@ struct State {
     waiting_since: Option<Instant>,
     archived: Point,
     wanted_base: Position,
-    failure: Option<String>,
+    failure: Option<Failure>,
+    conflict: Option<String>,
+    /// Objects that were lost, and the time until which the health names them.
+    damage: Option<(Instant, String)>,
     /// Error of the last run of each [`Chore`].
     chores: [Option<String>; 2],
     gap: Option<(Instant, (Position, Position))>,
+}
+
+/// First error since the last upload.
+struct Failure {
+    why: String,
+    is_of_store: bool,
 }
 
 /// The state of a log at one moment.
@@ -137,12 +150,16 @@ impl Lead {
                 archived: Point::default(),
                 wanted_base: Position::ZERO,
                 failure: None,
+                conflict: None,
+                damage: None,
                 chores: [None, None],
                 gap: None,
             }),
             news: Notify::new(),
             alive,
             piece_bytes: archiver.piece_bytes,
+            base_upload: tokio::sync::Mutex::default(),
+            began: Instant::now(),
         });
         let lead = Arc::downgrade(&this);
         // If the queue is full, this lead ends at once, and another one begins.
@@ -307,6 +324,7 @@ impl Lead {
             .is_some_and(|(applied, _)| applied > last.position);
         state.waiting_since = has_later.then_some(at);
         state.failure = None;
+        state.conflict = None;
         state.is_hastened &= has_later;
     }
 
@@ -317,16 +335,33 @@ impl Lead {
             .get_or_insert_with(Instant::now);
     }
 
-    /// Takes back what was called archived, because objects are missing.
+    /// Takes back what was called archived, because a restore would not find it.
     pub(super) fn on_loss(&self) {
         lock(&self.state).archived = Point::default();
+    }
+
+    /// Lets the health tell of lost objects for this long.
+    pub(super) fn on_damage(&self, log: &str, why: String, shown_for: Duration) {
+        tracing::error!(log, "the archive has lost objects: {why}");
+        lock(&self.state).damage = Some((Instant::now() + shown_for, why));
+    }
+
+    /// Notes that an upload would hide what the store has, and returns the error for that.
+    pub(super) fn on_conflict(&self, why: &str) -> ArchiveError {
+        let mut state = lock(&self.state);
+        state.archived = Point::default();
+        state.conflict = Some(why.to_owned());
+        ArchiveError::Refused(why.to_owned())
     }
 
     pub(super) fn on_failure(&self, log: &str, error: &ArchiveError) {
         // Only the first is kept: each other text would be news to all hosts.
         lock(&self.state).failure.get_or_insert_with(|| {
             tracing::warn!(log, %error, "cannot write to the archive: trying again");
-            shortened(error)
+            Failure {
+                why: shortened(error),
+                is_of_store: error.is_of_store(),
+            }
         });
     }
 
@@ -344,23 +379,44 @@ impl Lead {
         lock(&self.state).gap = Some((Instant::now(), (after, before)));
     }
 
-    pub(super) fn status(&self, patience: Duration) -> ArchiveStatus {
+    /// Returns the delay of the uploads and its reason, if it is too long and lies with the store.
+    pub(super) fn store_delay(&self, patience: Duration) -> Option<(Duration, String)> {
+        let state = lock(&self.state);
+        let behind = state.waiting_since?.elapsed();
+        match &state.failure {
+            _ if behind < patience => None,
+            None => Some((behind, "an upload has not ended".to_owned())),
+            Some(failure) => failure.is_of_store.then(|| (behind, failure.why.clone())),
+        }
+    }
+
+    /// Returns what the health shows. `now` is the time by the clocks.
+    pub(super) fn status(&self, patience: Duration, now: Option<Timestamp>) -> ArchiveStatus {
         let state = lock(&self.state);
         let behind = state
             .waiting_since
             .map_or(Duration::ZERO, |since| since.elapsed());
-        let why = state
-            .failure
-            .as_deref()
-            .unwrap_or("its upload has not ended");
+        let is_late = behind >= patience && state.conflict.is_none();
+        let failure = state.failure.as_ref();
+        let failure = failure.filter(|failure| is_late && !failure.is_of_store);
         let gap = state.gap.filter(|(at, _)| at.elapsed() < GAP_SHOWN_FOR);
+        let damage = state.damage.as_ref();
+        let damage = damage.filter(|(until, _)| Instant::now() < *until);
+        let ahead = state
+            .applied
+            .zip(now)
+            .map(|((_, stamp), now)| Duration::from_millis(stamp.time.0.saturating_sub(now.0)));
         ArchiveStatus {
             position: state.archived.position,
             time: state.archived.time,
             behind,
-            delay: (behind >= patience).then(|| why.to_owned()),
+            delay: failure.map(|failure| failure.why.clone()),
             growth: state.chores.iter().flatten().next().cloned(),
             gap: gap.map(|(_, gap)| gap),
+            conflict: state.conflict.clone(),
+            damage: damage.map(|(_, why)| why.clone()),
+            time_ahead: ahead.filter(|ahead| *ahead >= AHEAD_MAX),
+            store_delay: None,
         }
     }
 }

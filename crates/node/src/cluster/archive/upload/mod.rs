@@ -8,6 +8,7 @@
 //! | `uploader.rs` | uploads pieces and bases when they are due |
 //! | `retention.rs` | deletes what no moment in the window needs |
 //! | `registrar.rs` | keeps the inventory, on the leader of the catalog |
+//! | `witness.rs` | compares this host's store and clock with those of the others |
 
 mod lead;
 mod registrar;
@@ -15,13 +16,14 @@ mod retention;
 mod tail;
 mod takeover;
 mod uploader;
+mod witness;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use quorate_cluster::{CopyId, Health, Keeper, LogId};
-use quorate_core::{Durability, Policy, Position, RoleKind};
+use quorate_cluster::{ArchiveSettings, CopyId, Health, Keeper, LogId};
+use quorate_core::{Durability, NodeId, Policy, Position, RoleKind, Timestamp};
 use quorate_host::engine::ArchiveStatus;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
@@ -29,8 +31,10 @@ use tokio::time::{sleep, timeout};
 use tracing::Instrument;
 
 use self::lead::Lead;
+use self::witness::Witnessed;
 use super::Archive;
 use super::format::OBJECT_BYTES;
+use super::moment::{before, wall_time};
 use crate::cluster::machine::AnyMachine;
 use crate::cluster::typed::Typed;
 use crate::cluster::view::{RETRY_AFTER, View};
@@ -57,9 +61,11 @@ pub(in crate::cluster) struct UploadRequest {
 /// The part of a host that uploads.
 pub(in crate::cluster) struct Archiver {
     pub(super) archive: Archive,
+    id: NodeId,
     views: watch::Receiver<View>,
     driver: OnceLock<Asker<Typed>>,
     leads: Mutex<BTreeMap<CopyId, Arc<Lead>>>,
+    witnessed: Mutex<Witnessed>,
     piece_bytes: u64,
     /// A permit for each byte that the tails of all logs may hold.
     memory: Arc<Semaphore>,
@@ -73,15 +79,18 @@ pub(in crate::cluster) struct Archiver {
 
 impl Archiver {
     pub(in crate::cluster) fn of(
-        config: &ClusterConfig,
+        config: &mut ClusterConfig,
         views: &watch::Receiver<View>,
     ) -> Option<Arc<Self>> {
+        announce(config);
         let budget = config.host.node.replica.budget.total;
         Some(Arc::new(Self {
             archive: config.archive.clone()?,
+            id: config.settings.id,
             views: views.clone(),
             driver: OnceLock::new(),
             leads: Mutex::default(),
+            witnessed: Mutex::default(),
             piece_bytes: OBJECT_BYTES.min(budget / 8 / REQUESTS_MAX as u64),
             memory: Semaphore::new(((budget / 16) as usize).min(Semaphore::MAX_PERMITS)).into(),
             requests: Semaphore::new(REQUESTS_MAX),
@@ -92,8 +101,37 @@ impl Archiver {
     }
 
     /// Takes the way to the keeper, before that opens any copy.
-    pub(in crate::cluster) fn connect(&self, driver: Asker<Typed>) {
+    pub(in crate::cluster) fn connect(self: Arc<Self>, driver: Asker<Typed>) {
         self.driver.get_or_init(|| driver);
+        self.spawn(Box::pin(witness::run(Arc::clone(&self))));
+    }
+
+    /// Runs `look` between two turns of the keeper. `None` once the host has ended.
+    async fn ask<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Keeper) -> T + Send + 'static,
+    ) -> Option<T> {
+        self.driver.get()?.ask(|driver| look(driver.keeper())).await
+    }
+
+    /// Returns the lesser of this host's clock and the log time of the catalog, once that is known.
+    fn now(&self) -> Option<Timestamp> {
+        let (at, time) = lock(&self.witnessed).catalog_time?;
+        Some(wall_time().min(time.plus_millis(at.elapsed().as_millis() as u64)))
+    }
+
+    /// Returns the earliest time that has to be kept, by the slowest clock and the longest setting.
+    /// That is zero while some of them are unknown.
+    async fn oldest_kept(&self, log_time: Timestamp) -> Timestamp {
+        let keep = self.ask(Keeper::longest_keep).await.flatten();
+        keep.zip(self.now()).map_or(Timestamp::ZERO, |(keep, now)| {
+            before(now.min(log_time), keep.max(self.archive.window))
+        })
+    }
+
+    /// Returns the time between two comparisons of the store with what the cluster knows of it.
+    fn check_period(&self) -> Duration {
+        (3 * self.archive.interval).clamp(Duration::from_secs(3), Duration::from_secs(20))
     }
 
     /// Uploads a copy whenever it leads, until it ends.
@@ -182,11 +220,20 @@ impl Archiver {
     }
 
     pub(in crate::cluster) fn status(&self, id: CopyId) -> ArchiveStatus {
+        let patience = self.archive.patience();
         let leads = lock(&self.leads);
-        leads
+        let mut status = leads
             .get(&id)
-            .map(|lead| lead.status(self.archive.patience()))
-            .unwrap_or_default()
+            .map(|lead| lead.status(patience, self.now()))
+            .unwrap_or_default();
+        if id == CopyId::CATALOG {
+            // One finding stands for all logs of this host.
+            let delays = leads.values().filter_map(|lead| lead.store_delay(patience));
+            status.store_delay = delays.max();
+            let of_witness = || lock(&self.witnessed).conflict.clone();
+            status.conflict = status.conflict.or_else(of_witness);
+        }
+        status
     }
 
     /// Waits a while for the last uploads of the stopped copies, and ends all tasks.
@@ -197,6 +244,15 @@ impl Archiver {
         self.stop.send_replace(true);
         self.stop.closed().await;
     }
+}
+
+/// Lets the keeper of a host tell the others about its archive.
+fn announce(config: &mut ClusterConfig) {
+    let keep = config.archive.as_ref().map(|archive| archive.window);
+    config.settings.archive = Some(ArchiveSettings {
+        keep: keep.unwrap_or_default(),
+        format: 1,
+    });
 }
 
 /// Returns the health with the latest progress of the archive, for which the keeper computes no

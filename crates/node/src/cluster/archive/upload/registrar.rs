@@ -1,33 +1,62 @@
 //! The task of the catalog's leader: it keeps the inventory, and deletes logs that have long ended.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{Catalog, LogId};
-use quorate_core::{NodeId, ReadLevel, Timestamp};
+use object_store::path::Path;
+use quorate_cluster::{Archived, Catalog, Keeper, LogId};
+use quorate_core::{ReadLevel, Timestamp};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::lead::{Chore, Lead};
 use super::{Archiver, retention};
+use crate::ClusterError;
 use crate::archive::format::inventory::{ClusterFolder, Description, Inventory, Key, Listed};
-use crate::archive::moment::before;
+use crate::archive::format::store::Store;
+use crate::archive::moment::{before, wall_time};
 use crate::archive::{Archive, ArchiveError, Point, Result};
-use crate::{Archived, ClusterError};
 
 /// Age that a report of another host can have.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
+/// Longest time between two inventories. Each tells until when the idle logs had no write, and
+/// shows a clone of the cluster that it is not alone.
+const WRITE_EVERY: Duration = Duration::from_secs(30);
+
+const CLONE: &str = "a clone of this cluster writes to the same store";
+const LATER: &str = "the store has a later list of logs than this cluster";
 
 struct Registrar {
+    archiver: Arc<Archiver>,
+    lead: Arc<Lead>,
+    cluster: u64,
+    /// `None` after a failure.
+    known: Option<Known>,
+    /// Deletions. They may be slow or refused, so the rounds go on beside them.
+    cleanup: JoinSet<(Garbage, Result<()>)>,
+    /// `true` once a clone was seen. Its lists and deletions would race with those of this one.
+    has_clone: bool,
+}
+
+/// The folder of the cluster, as the registrar has read and written it.
+struct Known {
     root: ClusterFolder,
     inventory: Inventory,
     /// Logs of the last inventory in the store. `None` if a call has saved that.
     stored: Option<BTreeMap<Key, Listed>>,
     listed_at: Instant,
-    /// `true` once the inventory has the logs of that listing.
-    is_complete: bool,
-    /// Hosts of which this store has shown an upload since then.
-    checked: BTreeSet<NodeId>,
+    compared_at: Instant,
+    written_at: Instant,
+    /// Log time behind which no former leader has written an inventory. `None` before the first
+    /// round.
+    alone_since: Option<Timestamp>,
+}
+
+#[derive(Default)]
+struct Garbage {
+    inventories: Vec<Path>,
+    logs: Vec<Key>,
 }
 
 pub(super) async fn run(archiver: Arc<Archiver>, lead: Arc<Lead>) {
@@ -38,18 +67,23 @@ pub(super) async fn run(archiver: Arc<Archiver>, lead: Arc<Lead>) {
             .await
             .ok()?
             .cluster?;
-        let mut known = None;
-        loop {
+        let mut registrar = Registrar {
+            archiver: Arc::clone(&archiver),
+            lead: Arc::clone(&lead),
+            cluster,
+            known: None,
+            cleanup: JoinSet::new(),
+            has_clone: false,
+        };
+        while !registrar.has_clone {
             lead.on_work();
-            match update(known.take(), &archiver, &lead, cluster).await {
-                Ok(registrar) => {
-                    lead.on_archived(Point::default(), Instant::now());
-                    known = Some(registrar);
-                }
+            match registrar.update().await {
+                Ok(()) => lead.on_archived(Point::default(), Instant::now()),
                 Err(error) => lead.on_failure("catalog", &error),
             }
-            sleep(archiver.archive.interval).await;
+            sleep(archiver.archive.interval.min(WRITE_EVERY)).await;
         }
+        std::future::pending().await
     };
     tokio::select! {
         biased;
@@ -58,59 +92,123 @@ pub(super) async fn run(archiver: Arc<Archiver>, lead: Arc<Lead>) {
     }
 }
 
-async fn update(
-    known: Option<Registrar>,
-    archiver: &Archiver,
-    lead: &Lead,
-    cluster: u64,
-) -> Result<Registrar> {
-    let archive = &archiver.archive;
-    let mut this = match known {
-        Some(known) if known.listed_at.elapsed() < retention::period(archive) => known,
-        _ => Registrar::read(archive, cluster).await?,
-    };
-    let read = lead
-        .node
-        .read_in_time(ReadLevel::Linearizable, |machine, _, now| {
-            (machine.downcast::<Catalog>().clone(), now)
-        });
-    let (catalog, now) = read.await?;
-    this.inventory.follow(&catalog, now)?;
-    this.inventory.is_saved = false;
-    if !std::mem::replace(&mut this.is_complete, true) {
-        this.root.complete(&mut this.inventory).await?;
-    }
-    let reported = reported(archiver).await.ok_or(ClusterError::Stopped)?;
-    for (key, listed) in &mut this.inventory.logs {
-        if let Some(archived) = reported.get(&key.log).filter(|_| listed.ended.is_none()) {
-            listed.archived = Point::new(archived.position, archived.time);
-            listed.idle_until = before(now, archived.behind + REPORT_AGE_MAX);
-        }
-    }
-    // A full store takes only deletes, and another may refuse those.
-    let expired = this.expire(archive, before(now, archive.window)).await;
-    lead.on_chore(Chore::Sweep, "catalog", expired);
-    this.write_news().await?;
-    this.check_stores(archiver, &reported).await?;
-    Ok(this)
-}
-
 /// Returns what the leaders of the logs say they have archived.
-async fn reported(archiver: &Archiver) -> Option<BTreeMap<LogId, Archived>> {
-    let asked = archiver.driver.get()?.ask(|driver| {
-        let keeper = driver.keeper();
-        let all = keeper
-            .catalog()
-            .logs
-            .keys()
-            .filter_map(|id| Some((*id, keeper.archived(*id)?)));
-        all.filter(|(_, archived)| archived.position.0 > 0)
-            .collect()
-    });
-    asked.await
+fn reported(keeper: &Keeper) -> BTreeMap<LogId, Archived> {
+    let ids = keeper.catalog().logs.keys();
+    let all = ids.filter_map(|id| Some((*id, keeper.archived(*id)?)));
+    all.filter(|(_, archived)| archived.position.0 > 0)
+        .collect()
 }
 
 impl Registrar {
+    async fn update(&mut self) -> Result<()> {
+        let archiver = Arc::clone(&self.archiver);
+        let archive = &archiver.archive;
+        let mut has_stranger = false;
+        let former = self.known.take();
+        let mut known = match former {
+            Some(mut known) => {
+                let is_old = known.listed_at.elapsed() >= retention::period(archive);
+                if is_old || known.compared_at.elapsed() >= archiver.check_period() {
+                    has_stranger = known.has_stranger(archive).await?;
+                }
+                if is_old {
+                    known = Known::read(archive, self.cluster).await?;
+                }
+                known
+            }
+            None => Known::read(archive, self.cluster).await?,
+        };
+        let read = self
+            .lead
+            .node
+            .read_in_time(ReadLevel::Linearizable, |machine, _, now| {
+                (machine.downcast::<Catalog>().clone(), now)
+            });
+        let (catalog, now) = read.await?;
+        if has_stranger {
+            // This fails if the stranger is the successor of this leader.
+            self.lead.look().await?;
+            self.has_clone = true;
+            return Err(self.lead.on_conflict(CLONE));
+        }
+        let followed = known.inventory.follow(&catalog, now);
+        followed.map_err(|_| self.lead.on_conflict(LATER))?;
+        known.inventory.is_saved = false;
+        if known.alone_since.is_none() {
+            let margin = REPORT_AGE_MAX.as_millis() as u64;
+            known.alone_since = Some(known.inventory.version.time.plus_millis(margin));
+            known.root.complete(&mut known.inventory).await?;
+        }
+        let reported = archiver.ask(reported).await.ok_or(ClusterError::Stopped)?;
+        for (key, listed) in &mut known.inventory.logs {
+            if let Some(archived) = reported.get(&key.log).filter(|_| listed.ended.is_none()) {
+                listed.archived = Point::new(archived.position, archived.time);
+                listed.idle_until = before(now.min(wall_time()), archived.behind + REPORT_AGE_MAX);
+            }
+        }
+        // First, because a full store takes only deletes.
+        self.clean_up(&mut known, archiver.oldest_kept(now).await);
+        known.write_news().await?;
+        self.known = Some(known);
+        Ok(())
+    }
+
+    /// Begins to delete outdated inventories, and the logs that have ended before `oldest`.
+    fn clean_up(&mut self, known: &mut Known, oldest: Timestamp) {
+        if let Some(Ok((deleted, outcome))) = self.cleanup.try_join_next() {
+            known.root.forget(&deleted.inventories);
+            for key in &deleted.logs {
+                known.inventory.logs.remove(key);
+            }
+            self.lead.on_chore(Chore::Sweep, "catalog", outcome);
+        }
+        if !self.cleanup.is_empty() {
+            return;
+        }
+        let logs = known.inventory.logs.iter();
+        let expired = logs.filter(|(_, listed)| listed.ended.is_some_and(|ended| ended < oldest));
+        let garbage = Garbage {
+            inventories: known.root.outdated(),
+            logs: expired.map(|(key, _)| *key).collect(),
+        };
+        let store = self.archiver.archive.store.clone();
+        self.cleanup.spawn(garbage.delete(store, self.cluster));
+    }
+}
+
+impl Garbage {
+    /// Returns what it has deleted, and the first error.
+    async fn delete(self, store: Store, cluster: u64) -> (Self, Result<()>) {
+        let mut deleted = Self::default();
+        let mut outcome = Ok(());
+        for key in self.logs {
+            outcome = delete_log(&store, &key.folder(cluster)).await;
+            if outcome.is_err() {
+                break;
+            }
+            deleted.logs.push(key);
+        }
+        // In steps, because a lock refuses only the younger ones.
+        for paths in self.inventories.chunks(16) {
+            if let Err(error) = store.delete(paths.to_vec()).await {
+                return (deleted, outcome.and(Err(error)));
+            }
+            deleted.inventories.extend_from_slice(paths);
+        }
+        (deleted, outcome)
+    }
+}
+
+async fn delete_log(store: &Store, folder: &Path) -> Result<()> {
+    // First, so that `verify` can tell this from a loss.
+    store.delete(vec![Description::path(folder)]).await?;
+    let objects = store.objects(folder, Timestamp::ZERO).await?;
+    let paths = objects.iter().map(|object| object.path(folder));
+    store.delete(paths.collect()).await
+}
+
+impl Known {
     async fn read(archive: &Archive, cluster: u64) -> Result<Self> {
         let mut root = ClusterFolder::list(&archive.store, cluster).await?;
         let inventory = match root.read().await {
@@ -123,70 +221,32 @@ impl Registrar {
             stored: (!inventory.is_saved).then(|| inventory.logs.clone()),
             inventory,
             listed_at: Instant::now(),
-            is_complete: false,
-            checked: BTreeSet::new(),
+            compared_at: Instant::now(),
+            written_at: Instant::now(),
+            alone_since: None,
         })
     }
 
-    /// Writes the inventory, unless only time has passed.
+    /// Returns `true` if somebody else has written an inventory during this lead.
+    async fn has_stranger(&mut self, archive: &Archive) -> Result<bool> {
+        self.compared_at = Instant::now();
+        let present = ClusterFolder::list(&archive.store, self.root.cluster).await?;
+        let other = present.latest_beside(&self.root).zip(self.alone_since);
+        Ok(other.is_some_and(|(version, since)| version.time > since))
+    }
+
+    /// Writes the inventory, unless only a short time has passed.
     async fn write_news(&mut self) -> Result<()> {
         fn facts<'a>((key, listed): (&'a Key, &'a Listed)) -> impl PartialEq + 'a {
             (key, &listed.description, listed.archived, listed.ended)
         }
         let logs = &self.inventory.logs;
         let is_same = |stored: &BTreeMap<_, _>| stored.iter().map(facts).eq(logs.iter().map(facts));
-        if !self.stored.as_ref().is_some_and(is_same) {
+        if !self.stored.as_ref().is_some_and(is_same) || self.written_at.elapsed() >= WRITE_EVERY {
+            self.written_at = Instant::now();
             self.root.write(&mut self.inventory).await?;
             self.stored = Some(self.inventory.logs.clone());
         }
-        Ok(())
-    }
-
-    /// Fails if a host uploads to another store, such as a directory of its own.
-    async fn check_stores(
-        &mut self,
-        archiver: &Archiver,
-        reported: &BTreeMap<LogId, Archived>,
-    ) -> Result<()> {
-        let health = Arc::clone(&archiver.views.borrow().health);
-        for (key, listed) in &self.inventory.logs {
-            let leader = health.log_with_id(key.log).and_then(|log| log.leader);
-            let Some(host) =
-                leader.filter(|host| reported.contains_key(&key.log) && self.checked.insert(*host))
-            else {
-                continue;
-            };
-            let folder = key.folder(self.root.cluster);
-            let objects = archiver
-                .archive
-                .store
-                .objects(&folder, listed.archived.time)
-                .await?;
-            if objects
-                .iter()
-                .all(|object| object.last.position < listed.archived.position)
-            {
-                let why =
-                    format!("it lacks the uploads of host {host}. All hosts need the same store");
-                return Err(ArchiveError::Refused(why));
-            }
-        }
-        Ok(())
-    }
-
-    /// Deletes the logs that have ended before this time.
-    async fn expire(&mut self, archive: &Archive, oldest: Timestamp) -> Result<()> {
-        let is_old = |listed: &Listed| listed.ended.is_some_and(|ended| ended < oldest);
-        for (key, listed) in &self.inventory.logs {
-            if is_old(listed) {
-                let folder = key.folder(self.root.cluster);
-                let objects = archive.store.objects(&folder, Timestamp::ZERO).await?;
-                let mut paths: Vec<_> = objects.iter().map(|object| object.path(&folder)).collect();
-                paths.push(Description::path(&folder));
-                archive.store.delete(paths).await?;
-            }
-        }
-        self.inventory.logs.retain(|_, listed| !is_old(listed));
         Ok(())
     }
 }

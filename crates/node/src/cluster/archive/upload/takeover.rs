@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use quorate_core::{EntryStamp, Epoch, Position, Timestamp};
-use tokio::time::sleep;
+use quorate_core::{Durability, EntryStamp, Epoch, Position, Timestamp};
+use tokio::time::{Instant, sleep};
 
 use super::lead::Look;
-use super::uploader::{Cursor, PIECES_MAX, Uploader};
+use super::uploader::{Cursor, Uploader};
 use crate::archive::format::chain::Chain;
 use crate::archive::format::name::{Object, Series};
 use crate::archive::moment::before;
@@ -14,6 +14,11 @@ use crate::archive::{ArchiveError, Point, Result};
 
 /// Time in which a former leader usually uploads its last entries.
 const HANDOVER: Duration = Duration::from_secs(2);
+/// Number of the intervals within which a log with many objects usually has a base.
+const RECENT_INTERVALS: u32 = 1100;
+
+const AHEAD: &str = "the store has later writes than the log, so the log is no longer uploaded. \
+                     Those writes can still be restored";
 
 /// Comparison of an archived entry with the leader's entry at that index.
 #[derive(PartialEq, Eq)]
@@ -36,9 +41,9 @@ struct Found {
 impl Uploader {
     /// Lists the archive, and uploads a base unless pieces can follow what is there. `None` if that
     /// is needed, and the lead has ended.
-    pub(super) async fn take_over(&self) -> Result<Option<Cursor>> {
+    pub(super) async fn take_over(&mut self) -> Result<Option<Cursor>> {
         // A busy log has many objects, and a base among its last pieces.
-        let recent = self.archiver.archive.interval * (PIECES_MAX + PIECES_MAX / 10);
+        let recent = self.archiver.archive.interval * RECENT_INTERVALS;
         let mut found = self.find_end(Some(recent)).await?;
         if !(found.is_seamless && found.is_at_end) {
             if found.cursor.series.link.is_some() {
@@ -62,7 +67,7 @@ impl Uploader {
         Ok(Some(cursor))
     }
 
-    async fn begin_with_base(&self, cursor: &mut Cursor) -> Result<()> {
+    async fn begin_with_base(&mut self, cursor: &mut Cursor) -> Result<()> {
         // A restored state has the log time of its origin, at which its name meant another log.
         if cursor.series.link.is_none() {
             self.lead.node.touch().await?;
@@ -70,10 +75,12 @@ impl Uploader {
         let _turn = self.archiver.bases.acquire().await;
         let (look, snapshot) = self.lead.copy().await?;
         self.lead.release(look.last.position);
-        cursor.base = Some(
-            self.upload_base(cursor.series, &look, snapshot, true)
-                .await?,
-        );
+        let uploaded = self.upload_base(cursor.series, &look, snapshot, true).await;
+        if uploaded.is_err() {
+            // That deletes its parts.
+            self.sweep_at = Instant::now();
+        }
+        cursor.base = Some(uploaded?);
         let after = cursor.end().position;
         let before = look.last.position;
         if cursor.series.link.is_some() && after.next() < before {
@@ -108,13 +115,22 @@ impl Uploader {
             .iter()
             .any(|object| object.series.id.epoch > self.lead.epoch)
         {
-            return Err(ArchiveError::Refused(
-                "it has entries of a later leader. If all disks were set back, use another \
-                 directory or prefix"
-                    .to_owned(),
-            ));
+            if !self.loses_no_write() {
+                let why = "it has entries of a later leader. If all disks were set back, use \
+                           another directory or prefix";
+                return Err(ArchiveError::Refused(why.to_owned()));
+            }
+            // These fail if that leader is the successor of this one.
+            self.lead.now(self.policy).await?;
+            self.lead.look().await?;
+            return Err(self.lead.on_conflict(AHEAD));
         }
-        let chain = Chain::of(&listed);
+        let mut chain = Chain::of(&listed);
+        // Also if the objects before it are missing.
+        if let Some(last) = chain.0.iter().max_by_key(|object| object.last) {
+            self.check(last, &look).await?;
+        }
+        chain.remove_incomplete(&listed);
         let mut kept: Vec<Object> = chain
             .stretches()
             .iter()
@@ -123,7 +139,7 @@ impl Uploader {
             .collect();
         let mut is_seamless = false;
         while let Some(last) = kept.last() {
-            let matched = self.compare(last, &look).await?;
+            let matched = self.check(last, &look).await?;
             is_seamless = matched == Match::Same;
             // What was not compared has to end before the next base, or pieces could follow it.
             if is_seamless || (matched == Match::Unknown && last.last.position < look.last.position)
@@ -146,6 +162,23 @@ impl Uploader {
         })
     }
 
+    fn loses_no_write(&self) -> bool {
+        self.policy.keeps_acknowledged() && self.policy.durability == Durability::Fsync
+    }
+
+    /// Compares an object with the log, and fails if the log lacks an entry that it cannot have
+    /// lost.
+    ///
+    /// Its disks are then older images, or a clone uses this store. A series of this leader would
+    /// hide the only copy of those writes.
+    async fn check(&self, object: &Object, look: &Look) -> Result<Match> {
+        let matched = self.compare(object, look).await?;
+        if matched == Match::Differs && self.loses_no_write() {
+            return Err(self.lead.on_conflict(AHEAD));
+        }
+        Ok(matched)
+    }
+
     async fn compare(&self, object: &Object, look: &Look) -> Result<Match> {
         let Point { position, time } = object.last;
         if position > look.last.position {
@@ -163,13 +196,18 @@ impl Uploader {
         if object.is_saved()
             || own.epoch == Epoch::default()
             || (own.time == Timestamp::ZERO && time != own.time)
+            // An object has the greatest time so far, and an entry of a former leader may have
+            // less.
+            || (self.loses_no_write() && own.time < time && position < look.last.position)
         {
             return Ok(Match::Unknown);
         }
         // Two primaries can write in the same millisecond, so the entry must be the uploader's own.
-        // Consensus has no rivals, and Multi-Paxos gives one entry different epochs.
+        // Quorums allow no rivals, and Multi-Paxos gives one entry different epochs.
         let is_same = own.time == time
-            && (self.policy.protocol.is_consensus() || own.epoch == object.series.id.epoch);
+            && (self.policy.protocol.is_consensus()
+                || self.loses_no_write()
+                || own.epoch == object.series.id.epoch);
         Ok(if is_same { Match::Same } else { Match::Differs })
     }
 }

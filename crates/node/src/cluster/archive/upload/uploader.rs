@@ -8,7 +8,7 @@ use object_store::path::Path;
 use quorate_cluster::CopyId;
 use quorate_core::{Policy, SnapshotSource};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::Archiver;
 use super::lead::{Chore, Lead, Look};
@@ -25,11 +25,13 @@ use crate::runtime::system::random;
 use crate::runtime::tasks::spawn_blocking;
 
 /// Number of pieces after which a base follows, so that a restore needs few requests.
-pub(super) const PIECES_MAX: u32 = 1000;
+const PIECES_MAX: u32 = 1000;
 /// Size of the pieces that outweigh any smaller base. Otherwise a base would follow each piece.
 const PIECE_BYTES_MIN: u64 = 64 << 20;
 /// Time for the last uploads of a lead. Those of a dropped log are in no other place.
-const LINGER: Duration = Duration::from_secs(600);
+pub(super) const LINGER: Duration = Duration::from_secs(600);
+/// Time between two looks at a store that is ahead of the log.
+const CONFLICT_PAUSE: Duration = Duration::from_secs(60);
 
 /// End of the archive of a log, as its uploader knows it.
 pub(super) struct Cursor {
@@ -63,7 +65,7 @@ pub(super) struct Uploader {
     /// The upload of a base, beside which pieces go on.
     base: JoinSet<Result<Object>>,
     sweep: JoinSet<Result<Verdict>>,
-    sweep_at: Instant,
+    pub(super) sweep_at: Instant,
 }
 
 /// Uploads a log from the moment at which it serves, until the last entry of the lead.
@@ -90,8 +92,8 @@ pub(super) async fn run(
     let Some((folder, log)) = found else { return };
     // At a random time, so that it also comes for logs whose leaders change often.
     let first_sweep = retention::period(&archiver.archive) / 1000 * (random() % 1000) as u32;
-    let uploader = Uploader {
-        archiver,
+    let mut uploader = Uploader {
+        archiver: Arc::clone(&archiver),
         lead: Arc::clone(&lead),
         folder,
         description: Description::of(&log),
@@ -101,19 +103,31 @@ pub(super) async fn run(
         sweep: JoinSet::new(),
         sweep_at: Instant::now() + first_sweep,
     };
+    // Asked at once: before a later drop, another leader may have taken writes.
+    let was_dropped = async {
+        lead.ended().await;
+        let is_gone = archiver.ask(move |keeper| !keeper.catalog().logs.contains_key(&id.log));
+        is_gone.await == Some(true)
+    };
+    let work = async {
+        if let (Some(cursor), true) = tokio::join!(uploader.run(), was_dropped) {
+            uploader.mark_end(&cursor).await;
+        }
+    };
     let lingered = async {
         lead.ended().await;
         sleep(LINGER).await;
     };
     tokio::select! {
         biased;
-        () = uploader.run() => {}
+        () = work => {}
         () = lingered => tracing::warn!(log = log.name, "a former leader gives its last uploads up"),
     }
 }
 
 impl Uploader {
-    async fn run(mut self) {
+    /// Returns the end of the archive, if that has the last entry of the lead.
+    async fn run(&mut self) -> Option<Cursor> {
         let mut cursor = None;
         let mut failures = 0;
         loop {
@@ -122,7 +136,7 @@ impl Uploader {
             // While the store fails, each attempt would copy the state in vain.
             let may_copy = failures == 0 && !is_last;
             match Box::pin(self.catch_up(&mut cursor, may_copy)).await {
-                Ok(()) if is_last => return,
+                Ok(()) if is_last => return cursor,
                 Ok(()) => {
                     failures = 0;
                     if let Some(end) = cursor.take() {
@@ -130,10 +144,9 @@ impl Uploader {
                     }
                 }
                 Err(error) => {
-                    let is_of_store =
-                        matches!(error, ArchiveError::Store(_) | ArchiveError::TimedOut);
+                    let is_of_store = error.is_of_store();
                     if is_last && !is_of_store {
-                        return;
+                        return None;
                     } else if is_of_store || !self.lead.has_ended() {
                         self.lead.on_failure(&self.description.name, &error);
                     }
@@ -144,10 +157,29 @@ impl Uploader {
                         self.sweep_at = Instant::now() + retention::period(&self.archiver.archive);
                         let _ = self.sweep_behind(None).await;
                     }
-                    self.archiver.pause(failures).await;
+                    match error {
+                        // A conflict lasts until an operator acts, and each look at it is a
+                        // listing.
+                        ArchiveError::Refused(_) => {
+                            let _ = timeout(CONFLICT_PAUSE, self.lead.ended()).await;
+                        }
+                        _ => self.archiver.pause(failures).await,
+                    }
                     failures += 1;
                 }
             }
+        }
+    }
+
+    /// Tells readers that the log has no entry behind the cursor.
+    async fn mark_end(&self, cursor: &Cursor) {
+        let end = cursor.series.object(cursor.end(), Content::End);
+        let path = end.path(&self.folder);
+        let store = &self.archiver.archive.store;
+        let mut failures = 0;
+        while store.put(&path, Vec::new()).await.is_err() {
+            self.archiver.pause(failures).await;
+            failures += 1;
         }
     }
 
@@ -188,7 +220,7 @@ impl Uploader {
         Ok(())
     }
 
-    /// Uploads the next entries. Returns `false` if they are gone, or the object before them is.
+    /// Uploads the next entries. Returns `false` if they are gone, or cannot be restored.
     async fn upload_piece(&self, cursor: &mut Cursor, look: &Look) -> Result<bool> {
         let _turn = self.archiver.requests.acquire().await;
         let Some(mut piece) = self.lead.page(cursor.end().position.next()).await? else {
@@ -213,10 +245,7 @@ impl Uploader {
         let object = cursor.series.object(last, Content::Piece(first));
         let store = &self.archiver.archive.store;
         store.put(&object.path(&self.folder), body).await?;
-        // The store may be another one by now, such as the empty directory below a lost mount.
-        if let Some(former) = cursor.last
-            && !store.has(&former.path(&self.folder)).await?
-        {
+        if !self.counts(object, cursor.last).await? {
             self.lead.on_loss();
             return Ok(false);
         }
@@ -225,6 +254,35 @@ impl Uploader {
         cursor.pieces += 1;
         cursor.bytes += bytes as u64;
         Ok(true)
+    }
+
+    /// Returns `true` if a restore finds a new piece behind the `former` object.
+    async fn counts(&self, piece: Object, former: Option<Object>) -> Result<bool> {
+        let store = &self.archiver.archive.store;
+        let since = former.unwrap_or(piece).last.time;
+        let listed = store.objects(&self.folder, since).await?;
+        // A successor or a clone has taken over, and its series hides this piece.
+        if listed.iter().any(|other| other.series.id > piece.series.id) {
+            return Ok(false);
+        }
+        let Some(former) = former.map(|former| former.path(&self.folder)) else {
+            return Ok(true);
+        };
+        // The store may be another one by now, such as the empty directory below a lost mount.
+        let is_listed = listed
+            .iter()
+            .any(|other| other.path(&self.folder) == former);
+        let is_there = is_listed || store.has(&former).await?;
+        if !is_there {
+            self.on_damage("the last upload has vanished".to_owned());
+        }
+        Ok(is_there)
+    }
+
+    fn on_damage(&self, why: String) {
+        // The next sweep renews it, if the damage lasts.
+        let shown_for = retention::period(&self.archiver.archive) * 5 / 4;
+        self.lead.on_damage(&self.description.name, why, shown_for);
     }
 
     pub(super) fn upload_base(
@@ -247,7 +305,11 @@ impl Uploader {
         );
         upload.base.rules = self.rules(look.version);
         upload.base.follows_gap = follows_gap;
-        Box::pin(async move { upload.send(snapshot, &|_| ()).await })
+        let lead = Arc::clone(&self.lead);
+        Box::pin(async move {
+            let _alone = lead.base_upload.lock().await;
+            upload.send(snapshot, &|_| ()).await
+        })
     }
 
     fn rules(&self, version: u16) -> u32 {
@@ -287,6 +349,10 @@ impl Uploader {
                 Some(Ok(uploaded)) = self.base.join_next(), if !self.base.is_empty() => {
                     base_at = Instant::now() + interval;
                     cursor.base = self.lead.on_chore(Chore::Base, log, uploaded);
+                    if cursor.base.is_none() {
+                        // That deletes its parts.
+                        self.sweep_at = Instant::now();
+                    }
                     // The piece that ends at a base expires before that does.
                     let end = cursor.end().position;
                     let at_end = cursor.base.filter(|base| base.last.position == end);
@@ -295,8 +361,17 @@ impl Uploader {
                 Some(Ok(swept)) = self.sweep.join_next(), if !self.sweep.is_empty() => {
                     match self.lead.on_chore(Chore::Sweep, log, swept) {
                         Some(Verdict::Sound) | None => {}
-                        Some(Verdict::DamagedBase) => cursor.base = None,
+                        Some(Verdict::Gap(why)) => self.on_damage(why),
+                        Some(Verdict::DamagedBase(why)) => {
+                            self.on_damage(why);
+                            cursor.base = None;
+                        }
                         Some(Verdict::Broken) => {
+                            self.on_damage("its latest state cannot be restored".to_owned());
+                            self.lead.on_loss();
+                            return None;
+                        }
+                        Some(Verdict::Superseded) => {
                             self.lead.on_loss();
                             return None;
                         }
