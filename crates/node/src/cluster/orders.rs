@@ -115,7 +115,7 @@ impl Cluster {
             && matches!(self.switch_to(kind.machine, version).await, Ok(true))
     }
 
-    fn switch_to(&self, machine: MachineType, version: u16) -> Pending<'_, bool> {
+    pub(super) fn switch_to(&self, machine: MachineType, version: u16) -> Pending<'_, bool> {
         Box::pin(async move {
             let kinds = self.0.front.kinds.names_of(machine)?;
             self.until_upgraded().await?;

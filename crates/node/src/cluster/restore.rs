@@ -55,6 +55,9 @@ pub(super) struct Restore {
     pub(super) former: Option<LogId>,
     /// Highest index that its name is known to have used.
     pub(super) used: Option<Position>,
+    /// `true` if it may only replace a log that has applied no command.
+    #[cfg(feature = "archive")]
+    pub(super) only_if_empty: bool,
 }
 
 impl Restore {
@@ -72,6 +75,8 @@ impl Restore {
             former_policies: Vec::new(),
             former: None,
             used: None,
+            #[cfg(feature = "archive")]
+            only_if_empty: false,
         })
     }
 
@@ -148,7 +153,8 @@ impl Cluster {
     /// The new log begins far above the indexes of the former, so no id or fence repeats. If the
     /// backup is that of another log, the log output has a warning.
     ///
-    /// The former log needs no quorum. If it has one, it serves until the new copies are live. One
+    /// The former log needs no quorum. If it has one, it serves until the new copies are live,
+    /// but takes writes only through hosts that have acknowledged one since their start. One
     /// entry of the catalog then drops it and gives the new log its name, so no [`Self::create`]
     /// finds the name free. Clients of the former log fail with [`Gone`](crate::ClientError::Gone) from then on.
     ///
@@ -322,6 +328,8 @@ impl Cluster {
         let kind = restore.kind.clone();
         let spec = restore.spec.clone();
         let former = restore.former;
+        #[cfg(feature = "archive")]
+        let must_be_empty = former.filter(|_| restore.only_if_empty);
         let former_policies = restore.former_policies.clone();
         let own = self.id();
         let unprepared = if matches!(restore.origin, Origin::Stopped(_)) {
@@ -361,6 +369,11 @@ impl Cluster {
             self.add_former_policies(id.log, former_policies, spec.policy())
                 .await?;
             self.add_read_copies(id.log, &spec).await?;
+            // Before the import, because the catalog releases a log that has its files.
+            #[cfg(feature = "archive")]
+            if let Some(former) = must_be_empty {
+                self.check_stays_empty(former).await?;
+            }
             self.0.host.import(&Typed::name(id), dir).await?;
             Ok::<_, ClusterError>(id)
         };

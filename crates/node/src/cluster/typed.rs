@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use quorate_cluster::{
@@ -37,6 +38,7 @@ pub(super) enum Receiver {
     Clients {
         calls: Arc<Calls<AnyMachine>>,
         fence: Arc<Fence>,
+        has_writes: Arc<AtomicBool>,
         factory: Arc<Factory>,
         kind: String,
     },
@@ -193,6 +195,7 @@ impl Program for Typed {
                 Some(kind) => Receiver::Clients {
                     calls: Arc::new(Calls::new(node.clone(), (kind.codec)(), &threads)),
                     fence: Arc::new(Fence::new(node.clone())),
+                    has_writes: Arc::default(),
                     factory,
                     kind: opening.kind,
                 },
@@ -272,6 +275,7 @@ impl Program for Typed {
                     Receiver::Clients {
                         calls,
                         fence,
+                        has_writes,
                         factory,
                         ..
                     },
@@ -300,6 +304,7 @@ impl Program for Typed {
                         takes_writes: *availability == Availability::Here,
                         calls: Arc::clone(calls),
                         fence: Arc::clone(fence),
+                        has_writes: Arc::clone(has_writes),
                     };
                     serving.push((id, copy));
                 }
@@ -328,7 +333,13 @@ impl Program for Typed {
             .iter()
             .filter(|id| keeper.serves(**id))
             .filter_map(|id| {
-                let Receiver::Clients { calls, fence, .. } = &driver.open.get(id)?.own else {
+                let Receiver::Clients {
+                    calls,
+                    fence,
+                    has_writes,
+                    ..
+                } = &driver.open.get(id)?.own
+                else {
                     return None;
                 };
                 let copy = Serving {
@@ -338,6 +349,7 @@ impl Program for Typed {
                     takes_writes: true,
                     calls: Arc::clone(calls),
                     fence: Arc::clone(fence),
+                    has_writes: Arc::clone(has_writes),
                 };
                 Some((*id, copy))
             });

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -65,6 +66,8 @@ pub(super) struct Serving {
     pub(super) takes_writes: bool,
     pub(super) calls: Arc<Calls<AnyMachine>>,
     pub(super) fence: Arc<Fence>,
+    /// `true` once it has acknowledged a command.
+    pub(super) has_writes: Arc<AtomicBool>,
 }
 
 impl View {
@@ -114,6 +117,12 @@ impl View {
             .serving
             .get(&CopyId::new(LogId::new(target.log), target.birth));
         copy.filter(|copy| copy.history == target.history.get())
+    }
+
+    fn is_being_replaced(&self, target: Target) -> bool {
+        let id = LogId::new(target.log);
+        let mut later = self.catalog.logs.range(id..);
+        later.any(|(_, log)| log.replaces == Some(id))
     }
 
     /// Returns the reason for which all copies of a log have halted. They may have ended, too.
@@ -284,6 +293,35 @@ impl Front {
         (has_begun || copy.presence != Presence::Absent).then(|| Arc::clone(&copy.calls))
     }
 
+    /// Returns `true` if a call would be the first command that a copy acknowledges.
+    fn is_first_write(&self, target: Target, call: Call) -> bool {
+        let is_unused = |copy: &Serving| !copy.has_writes.load(Ordering::Relaxed);
+        matches!(call, Call::Apply { .. }) && self.view.borrow().copy(target).is_none_or(is_unused)
+    }
+
+    /// Passes such a command on, unless its log is being replaced. A restore that replaces only an
+    /// empty log relies on that, as `archive/empty.rs` explains.
+    async fn first_write(
+        &self,
+        target: Target,
+        copy: &Calls<AnyMachine>,
+        call: Call,
+        body: Bytes,
+    ) -> Answer {
+        if self.view.borrow().is_being_replaced(target) {
+            return Err(NO_ANSWER);
+        }
+        let answer = copy.call(call, body).await?;
+        // The restore may have begun meanwhile, and found the log empty.
+        let view = self.view.borrow();
+        let copy = view
+            .copy(target)
+            .filter(|_| !view.is_being_replaced(target));
+        let copy = copy.ok_or(RequestError::Unknown)?;
+        copy.has_writes.store(true, Ordering::Relaxed);
+        Ok(answer)
+    }
+
     /// Lets a command need at least the version that is in force for its kind. A new or restored log
     /// begins in a former version, and must apply no command before its leader has switched it.
     ///
@@ -342,7 +380,12 @@ impl Front {
                 None => Err(NO_ANSWER),
             };
         };
-        match copy.call(call, body).await {
+        let answer = if self.is_first_write(target, call) {
+            Box::pin(self.first_write(target, &copy, call, body)).await
+        } else {
+            copy.call(call, body).await
+        };
+        match answer {
             // The copy has left this host, and the log goes on elsewhere.
             Err(RequestError::Stopped) if self.copy_for(target, call).is_none() => Err(NO_ANSWER),
             Err(RequestError::NOT_SWITCHED) if is_in_force => Err(RequestError::Overloaded {

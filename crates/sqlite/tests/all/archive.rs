@@ -127,6 +127,10 @@ async fn rescue_takes_the_acknowledged_writes_and_not_the_longest_copy() -> Resu
         .execute(INSERT, params![])
         .await?;
     let rows = select(cluster.host(2), "text").await?;
+    let offline = Offline::new(cluster.dir(0), machines);
+    let archive = Archive::directory(cluster.dir(0).join("refused"))?;
+    let refused = archive.save_stopped(&[cluster.dir(2)], &offline).await;
+    assert!(refused.unwrap_err().to_string().contains("is in use"));
     cluster.stop(2).await;
 
     for hosts in [[1, 2], [2, 1]] {

@@ -18,6 +18,7 @@
 //! the entries behind it. A restore loads a base, and applies the entries up to its moment.
 
 mod batch;
+mod empty;
 mod error;
 mod format;
 mod moment;
@@ -40,7 +41,7 @@ pub use self::batch::{LogReport, Progress};
 pub use self::error::ArchiveError;
 use self::format::store::Store;
 pub use self::moment::{Moment, Point, Span};
-pub use self::read::{ArchivedLog, Offline};
+pub use self::read::{ArchivedLog, ArchivedState, Offline};
 pub use self::restore::Restore;
 pub(super) use self::upload::{Archiver, health_of};
 

@@ -1,9 +1,10 @@
 //! Logs that begin from an archive.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_cluster::{HostState, LogId, LogSpec, Order};
-use quorate_core::{Position, decode_command};
+use quorate_core::{Position, StateMachine, decode_command};
 use tokio::time::{Instant, sleep};
 
 use super::batch::{Batch, Job};
@@ -13,11 +14,15 @@ use super::read::history::Histories;
 use super::waiting::LIST_EVERY;
 use super::{Archive, ArchiveError, LogReport, Moment, Offline, Point, Result};
 use crate::cluster::restore::{self, Origin, RESTORING};
+use crate::cluster::view::RETRY_AFTER;
 use crate::runtime::tasks::boxed;
 use crate::{Cluster, ClusterError};
 
 /// Number of the logs that are restored together. A host takes that many new copies at once.
 const AT_ONCE: usize = 8;
+/// Time without a further archived log after which a restore of all logs waits no longer.
+const ARCHIVED_WITHIN: Duration = Duration::from_secs(10);
+const NOT_ARCHIVED: &str = "the new log is not archived yet";
 
 /// Arguments of [`Cluster::restore_from`].
 #[derive(Clone, Debug)]
@@ -28,11 +33,15 @@ pub struct Restore {
     moment: Moment,
     spec: Option<LogSpec>,
     replaces: Replaces,
+    /// `true` if the whole cluster is restored.
+    is_of_all: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Replaces {
     Nothing,
+    /// A log that has applied no command.
+    Empty,
     Itself,
     Any,
 }
@@ -47,6 +56,7 @@ impl Restore {
             moment: Moment::Latest,
             spec: None,
             replaces: Replaces::Nothing,
+            is_of_all: false,
         }
     }
 
@@ -56,7 +66,8 @@ impl Restore {
         self
     }
 
-    /// Gives the new log another name.
+    /// Gives the new log another name. It is a log like any other: its data expires, and the tasks
+    /// of your program act on it. To only look at a moment, use [`Archive::state`].
     pub fn named(mut self, name: impl Into<String>) -> Self {
         self.target = name.into();
         self
@@ -101,7 +112,16 @@ impl Cluster {
             self.check_target(&restore).await?;
             let histories = self.histories_for(archive, &restore).await?;
             let batch = Batch::new(archive);
-            let report = self.restore_state(histories, restore, &batch).await?;
+            let mut report = self.restore_state(histories, restore, &batch).await?;
+            // Writes before the first base could not be undone one by one.
+            if let Some(id) = self.archived_id(&report)
+                && self
+                    .until_archive_has(&report.name, id, Position(1))
+                    .await
+                    .is_err()
+            {
+                report = report.with(NOT_ARCHIVED);
+            }
             batch.on_done(&report.name);
             Ok(report)
         })
@@ -114,9 +134,15 @@ impl Cluster {
             Replaces::Any => return Ok(()),
             Replaces::Itself if source == target => return Ok(()),
             Replaces::Itself => {
-                format!("to overwrite it with {source:?}, use `replacing_another_log`")
+                format!(
+                    "`replacing_another_log` discards all its writes, and gives it the state of {source:?}"
+                )
             }
-            Replaces::Nothing => "choose another name with `named`, or use `replacing`".to_owned(),
+            Replaces::Nothing | Replaces::Empty => {
+                "`Archive::state` shows a moment without any effect, and `replacing` discards the \
+                 writes since that moment"
+                    .to_owned()
+            }
         };
         match self.look_up(target, self.deadline()).await? {
             Some(_) => Err(ArchiveError::Refused(format!(
@@ -191,12 +217,17 @@ impl Cluster {
         let kinds = Arc::clone(&self.0.front.kinds);
         let offline = Offline::of_kinds(kinds, self.0.host.dir().join(RESTORING));
         let built = histories.build(restore.moment, &offline, batch).await?;
+        if restore.is_of_all {
+            // The inventories of release 0.1.4 lack the versions.
+            let version = built.state.machine().version_in_use();
+            self.put_in_force(&built.description.kind, version).await?;
+        }
         let mut report = built.report;
         report.name.clone_from(&restore.target);
         let may_replace = match restore.replaces {
             Replaces::Nothing => false,
             Replaces::Itself => restore.source == restore.target,
-            Replaces::Any => true,
+            Replaces::Empty | Replaces::Any => true,
         };
         let order = restore::Restore {
             name: restore.target,
@@ -211,26 +242,70 @@ impl Cluster {
             former_policies: built.description.policies,
             former: None,
             used: Some(histories.highest_index()),
+            only_if_empty: restore.replaces == Replaces::Empty,
         };
         if may_replace {
-            if !self.archive_before_drop(&report.name).await {
+            if !order.only_if_empty && !self.archive_before_drop(&report.name).await {
                 report = report.with("the archive may lack the last writes of the former log");
             }
             self.replace_log(order).await?;
         } else {
             self.restore_log(order).await?;
         }
-        // Writes before the first base could not be undone one by one.
-        let id = self.catalog().find(&report.name).map(|(id, _)| id);
-        if let Some(id) = id.filter(|_| self.0.archiver.is_some())
-            && self
-                .until_archive_has(&report.name, id, Position(1))
-                .await
-                .is_err()
-        {
-            return Ok(report.with("the new log is not archived yet"));
-        }
         Ok(report)
+    }
+
+    /// Returns the id of a restored log, if this cluster archives it.
+    fn archived_id(&self, report: &LogReport) -> Option<LogId> {
+        self.0.archiver.as_ref()?;
+        let catalog = self.catalog();
+        let (id, log) = catalog.find(&report.name)?;
+        (!log.is_in_memory()).then_some(id)
+    }
+
+    /// Waits for the first uploads of restored logs while they make progress, and notes the others.
+    async fn until_all_are_archived(&self, reports: &mut [LogReport]) {
+        let ids: Vec<_> = reports
+            .iter()
+            .map(|report| self.archived_id(report))
+            .collect();
+        let mut waiting: Vec<_> = ids.iter().flatten().copied().collect();
+        let mut until = Instant::now() + ARCHIVED_WITHIN;
+        while !waiting.is_empty() && Instant::now() < until {
+            let mut rest = waiting.clone();
+            let asked = self.ask(move |driver| {
+                rest.retain(|id| driver.keeper().archived(*id).unwrap_or_default().position.0 == 0);
+                rest
+            });
+            let Ok(rest) = asked.await else { break };
+            if rest.len() < waiting.len() {
+                until = Instant::now() + ARCHIVED_WITHIN;
+            }
+            waiting = rest;
+            sleep(RETRY_AFTER).await;
+        }
+        for (report, id) in reports.iter_mut().zip(ids) {
+            if id.is_some_and(|id| waiting.contains(&id)) {
+                report.notes.push(NOT_ARCHIVED.to_owned());
+            }
+        }
+    }
+
+    /// Lets new logs of a kind run at least the version that the archived cluster had in force.
+    async fn put_in_force(&self, kind: &str, version: u16) -> Result<()> {
+        let Some(known) = self.0.front.kinds.0.get(kind) else {
+            return Ok(());
+        };
+        // A program without this version fails at each log that has it, and says so.
+        if version <= self.catalog().version_of(kind).max(1)
+            || known.version < version
+            || self.switch_to(known.machine, version).await?
+        {
+            return Ok(());
+        }
+        Err(ArchiveError::Refused(format!(
+            "the archive needs version {version} of {kind:?}: update and start all hosts"
+        )))
     }
 
     /// Returns the goals of an archived log, without named hosts that this cluster lacks.
@@ -249,15 +324,19 @@ impl Cluster {
         log.spec().copies(log.hosts.len())
     }
 
-    /// Restores the latest state of each log in an archive, with its name, kind and goals. Dropped
-    /// logs are left out, and logs in memory begin empty. Call it on one host, before the program
-    /// [creates](Self::create) any log.
+    /// Restores the latest state of each log in an archive, with its name, kind and goals, and
+    /// puts the [versions](Self::switch_version) in force that its cluster had. Dropped logs are
+    /// left out, and logs in memory begin empty. Call it on one host.
+    ///
+    /// It replaces a log that the program has [created](Self::create) if that has applied no
+    /// command. Clients of that log fail with [`Gone`](crate::ClientError::Gone) then. It never
+    /// discards an acknowledged write.
     ///
     /// If the store has this cluster and one other, it reads the other.
     ///
     /// # Errors
-    /// [`ArchiveError::Incomplete`] with each log that has failed, also because another one has its
-    /// name. Repeating the call leaves the logs that it has restored as they are.
+    /// [`ArchiveError::Incomplete`] with each log that has failed, also because a log with
+    /// writes has its name. Repeating the call leaves the logs that it has restored as they are.
     ///
     /// # Cancel safety
     /// Restores that have begun may go on. It is safe to repeat.
@@ -286,6 +365,9 @@ impl Cluster {
             sources.retain(|source| source.cluster != own);
         }
         let source = Source::only(sources, Some(own))?;
+        for (kind, version) in &source.inventory.in_force {
+            self.put_in_force(kind, *version).await?;
+        }
         let batch = Batch::new(archive);
         let mut jobs: Vec<Job<'_>> = Vec::new();
         for (name, (_, listed)) in source.inventory.living() {
@@ -294,7 +376,11 @@ impl Cluster {
                 boxed(self.restore_one(&source, &listed.description, replaces, &batch)),
             ));
         }
-        batch.run(jobs, AT_ONCE).await
+        let mut outcome = batch.run(jobs, AT_ONCE).await;
+        if let Ok(done) | Err(ArchiveError::Incomplete { done, .. }) = &mut outcome {
+            self.until_all_are_archived(done).await;
+        }
+        outcome
     }
 
     async fn restore_one(
@@ -324,15 +410,17 @@ impl Cluster {
                         LogReport::new(name, histories.last()).with("it had been restored before")
                     );
                 }
-                Ok(_) => {
-                    let why = "a log of another origin has its name: drop that, or use `restore_all_replacing`";
-                    return Err(ArchiveError::Refused(why.to_owned()));
-                }
+                Ok(members) => self.check_no_command(name, &members).await?,
                 Err(error) => return Err(error.into()),
             }
         }
         let restore = Restore {
-            replaces,
+            // The program may also create the log while its state is being built.
+            replaces: match replaces {
+                Replaces::Nothing => Replaces::Empty,
+                other => other,
+            },
+            is_of_all: true,
             ..Restore::log(name)
         };
         Box::pin(self.restore_state(histories, restore, batch)).await

@@ -192,6 +192,8 @@ impl Cluster {
                 former_policies: Vec::new(),
                 former: None,
                 used: None,
+                #[cfg(feature = "archive")]
+                only_if_empty: false,
             };
             self.replace_log(restore).await.map(drop)
         })

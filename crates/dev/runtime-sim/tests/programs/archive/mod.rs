@@ -15,7 +15,7 @@ use quorate::archive::object_store::path::Path;
 use quorate::archive::{Archive, ArchiveError, Moment, Offline};
 use quorate::simulation::internals::root;
 use quorate::simulation::{SimulatedHost, Simulation, elapsed};
-use quorate::{Cluster, ClusterConfig, LogSpec, Position, ReadLevel, StateMachine};
+use quorate::{Cluster, ClusterConfig, LogSpec, Position, ReadLevel};
 use quorate_runtime_sim::list::List;
 use quorate_runtime_sim::store::FaultyStore;
 use tokio::time::sleep;
@@ -94,10 +94,8 @@ async fn ids_at(
     name: &str,
     moment: Moment,
 ) -> std::result::Result<Vec<u64>, ArchiveError> {
-    let path = root().join("exported");
-    archive.export(name, moment, &offline(), &path).await?;
-    let list = Cluster::read_backup(&path, "list", |chunks| Ok(List::restore(chunks)));
-    Ok(ids_in(&list.unwrap().unwrap()))
+    let state = archive.state::<List>(name, moment, &offline()).await?;
+    Ok(ids_in(&state))
 }
 
 /// Returns the objects whose paths contain `part`, oldest first.

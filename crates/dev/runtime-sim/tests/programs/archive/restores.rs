@@ -1,13 +1,19 @@
 //! Restores into a running cluster.
 
 use quorate::archive::{Moment, Restore};
+use quorate::simulation::SimulatedHost;
 use quorate::simulation::{elapsed, simulate};
-use quorate::{LogSpec, NodeId, ReadCopies};
+use quorate::{Cluster, LogSpec, NodeId, ReadCopies, ReadLevel};
 use quorate_runtime_sim::list::List;
+use quorate_runtime_sim::store::FaultyStore;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
-use super::{SECOND, archive_in, assert_fails, create, ids, ids_at, lose_all, start, write};
+use super::{
+    SECOND, archive_in, assert_fails, create, ids, ids_at, lose_all, machines, start, write,
+};
+use crate::Result;
+use crate::queue::Queue;
 
 #[test]
 fn undo_of_an_archived_log_can_be_undone() {
@@ -151,6 +157,8 @@ fn new_cluster_gets_all_archived_logs_with_their_goals() {
         lose_all(world, 3);
         world.on(2, async move |cluster| {
             create(&cluster, "taken", "raft").await?;
+            write(&cluster, "taken", [9]).await?;
+            create(&cluster, "a", "raft").await?;
             let both = archive_in(&store);
             assert_fails(
                 cluster.restore_all(&both).await,
@@ -235,6 +243,152 @@ fn log_that_was_dropped_while_its_archive_was_behind_has_no_latest_state() {
             assert_fails(
                 cluster.restore_from(&archive, Restore::log("a")).await,
                 "its last writes",
+            );
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn restore_of_all_archived_logs_replaces_an_empty_one_but_discards_no_write() {
+    let mut outcomes = [0, 0];
+    simulate(0..12, |world| {
+        let store = start(world, 3, "raft");
+        world.on(1, async |cluster| {
+            write(&cluster, "a", [1]).await?;
+            Ok(cluster.until_archived("a").await?)
+        });
+        lose_all(world, 3);
+        let pause = SECOND / 200 * (1 << world.random(8));
+        let is_replaced = world.on(2, async move |cluster| {
+            let empty = cluster.create::<List>("a", LogSpec::default()).await?;
+            let writer = spawn_local(async move {
+                sleep(pause * 2).await;
+                empty.execute(&(2, String::new())).await.is_ok()
+            });
+            let restored = cluster.restore_all(&archive_in(&store)).await;
+            let is_acknowledged = writer.await?;
+            assert_eq!(ids(&cluster, "a").await?, [1 + u64::from(is_acknowledged)]);
+            if is_acknowledged {
+                assert_fails(restored, "discards");
+            }
+            Ok(!is_acknowledged)
+        });
+        outcomes[usize::from(is_replaced)] += 1;
+    });
+    assert!(!outcomes.contains(&0), "{outcomes:?}");
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn restore_of_all_archived_logs_waits_once_for_a_store_that_takes_nothing() {
+    simulate(0..1, |world| {
+        let store = start(world, 1, "raft");
+        world.on(1, async |cluster| {
+            for name in ["b", "c", "d", "e", "f", "g", "h", "i"] {
+                create(&cluster, name, "raft").await?;
+                cluster.until_archived(name).await?;
+            }
+            Ok(())
+        });
+        store.faults().refused_puts = Some("");
+        lose_all(world, 1);
+        world.on(1, async move |cluster| {
+            let began = elapsed();
+            let restored = cluster.restore_all(&archive_in(&store)).await?;
+            assert!(elapsed() < began + 15 * SECOND);
+            assert!(restored[8].notes[0].contains("not archived"));
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn new_cluster_gets_the_versions_in_force_from_the_archive() {
+    simulate(0..1, |world| {
+        let saved = archive_in(&FaultyStore::new(0));
+        world.start(1, async |host: SimulatedHost| {
+            host.start(|config| machines(config).machine("queue", Queue::default))
+                .await?;
+            Ok(())
+        });
+        let saved = world.on(1, async |cluster| {
+            // No log has that version.
+            create(&cluster, "a", "raft").await?;
+            assert!(cluster.switch_version::<Queue>().await?);
+            cluster.backup_all(&saved, ReadLevel::Linearizable).await?;
+            Ok(saved)
+        });
+        lose_all(world, 1);
+        world.on(1, async move |cluster| {
+            cluster.restore_all(&saved).await?;
+            assert_eq!(cluster.catalog().version_of("queue"), 2);
+            Ok(())
+        });
+    });
+}
+
+/// The recipe of the manual: the receiver says which items of the outbox it lacks.
+async fn relay(cluster: &Cluster) -> Result {
+    let sender = cluster.log::<List>("a").await?;
+    let receiver = cluster.log::<List>("receiver").await?;
+    let last = receiver.query(&0).await?.reply.1.id;
+    let outbox = sender.state(ReadLevel::Linearizable).await?.reply.items;
+    for item in outbox.iter().filter(|item| item.index > last) {
+        receiver.execute(&(item.index, String::new())).await?;
+    }
+    Ok(())
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn outbox_between_two_logs_loses_no_item_in_a_restore_from_the_archive() {
+    simulate(0..1, |world| {
+        let store = start(world, 1, "raft");
+        let (sent, archive) = world.on(1, async move |cluster| {
+            create(&cluster, "receiver", "raft").await?;
+            let mut sent = vec![write(&cluster, "a", [1]).await?.0];
+            relay(&cluster).await?;
+            let early = Moment::Index(cluster.until_archived("receiver").await?);
+            sent.push(write(&cluster, "a", [2]).await?.0);
+            relay(&cluster).await?;
+
+            let archive = cluster.archive().await?;
+            let undo = Restore::log("receiver").at(early).replacing();
+            cluster.restore_from(&archive, undo).await?;
+            relay(&cluster).await?;
+            assert_eq!(ids(&cluster, "receiver").await?, sent);
+
+            // The archive gets the item, but not its delivery.
+            sent.push(write(&cluster, "a", [3]).await?.0);
+            cluster.until_archived("a").await?;
+            store.faults().refused_puts = Some("");
+            relay(&cluster).await?;
+            Ok((sent, archive))
+        });
+        lose_all(world, 1);
+        world.on(1, async move |cluster| {
+            cluster.restore_all(&archive).await?;
+            assert!(ids(&cluster, "receiver").await?.len() < sent.len());
+            let next = write(&cluster, "a", [4]).await?.0;
+            relay(&cluster).await?;
+            assert_eq!(
+                ids(&cluster, "receiver").await?,
+                [&sent[..], &[next]].concat()
             );
             Ok(())
         });

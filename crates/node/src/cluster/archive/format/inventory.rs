@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use object_store::path::Path;
 use quorate_cluster::{Catalog, Log, LogId, LogSpec, ReadCopies};
 use quorate_core::{Durability, NodeId, Policy, Timestamp};
@@ -12,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::encode;
 use super::name::numbers;
-use super::store::Store;
+use super::store::{Store, unreadable};
 use crate::archive::{ArchiveError, Point, Result};
 
 /// One history of one log. Later logs are greater.
@@ -156,9 +157,26 @@ pub(crate) struct Inventory {
     /// Logs up to that one that had not served yet.
     unborn: BTreeSet<LogId>,
     pub(crate) logs: BTreeMap<Key, Listed>,
+    /// Version in force of each kind of machine. If there are any, they are stored behind the other
+    /// fields, where release 0.1.4 ignores them.
+    #[serde(skip)]
+    pub(crate) in_force: BTreeMap<String, u16>,
 }
 
 impl Inventory {
+    async fn get(store: &Store, path: &Path) -> Result<Self> {
+        let (mut this, rest) = store.decode::<Self>(path).await?;
+        if !rest.is_empty() {
+            this.in_force = postcard::from_bytes(&rest).map_err(|_| unreadable(path))?;
+        }
+        Ok(this)
+    }
+
+    fn encode(&self) -> Vec<Bytes> {
+        let in_force = (!self.in_force.is_empty()).then(|| encode(&self.in_force).into());
+        [encode(self).into()].into_iter().chain(in_force).collect()
+    }
+
     /// Takes over the logs of a catalog. Those that it lacks have ended `now`.
     pub(crate) fn follow(&mut self, catalog: &Catalog, now: Timestamp) -> Result<()> {
         if catalog.serial < self.version.serial {
@@ -172,6 +190,10 @@ impl Inventory {
             time: now.max(self.version.time),
         };
         self.last_log = catalog.last_log;
+        let in_force = catalog.versions_in_force();
+        self.in_force = in_force
+            .map(|(kind, version)| (kind.to_owned(), version))
+            .collect();
         self.unborn.clear();
         self.logs
             .retain(|_, listed| !listed.description.is_in_memory());
@@ -238,9 +260,9 @@ impl ClusterFolder {
     /// Reads the latest inventory, or returns an empty one.
     pub(crate) async fn read(&mut self) -> Result<Inventory> {
         while let Some(&latest) = self.versions.last() {
-            let why = match self.store.decode(&latest.path(self.cluster)).await {
+            let why = match Inventory::get(&self.store, &latest.path(self.cluster)).await {
                 Err(ArchiveError::Damaged(why)) => why,
-                read => return Ok(read?.0),
+                read => return read,
             };
             // A later one may just have replaced it.
             *self = Self::list(&self.store, self.cluster).await?;
@@ -300,7 +322,7 @@ impl ClusterFolder {
         inventory.version.time = inventory.version.time.plus_millis(1);
         self.versions.insert(inventory.version);
         let path = inventory.version.path(self.cluster);
-        self.store.put(&path, vec![encode(inventory).into()]).await
+        self.store.put(&path, inventory.encode()).await
     }
 
     /// Returns the inventories before the last two, oldest first. A reader may have listed the

@@ -108,4 +108,11 @@ async fn inventory_has_these_bytes_and_later_logs_complete_it() {
     folder.complete(&mut inventory).await.unwrap();
     assert_eq!(inventory.logs.len(), 3);
     assert!(inventory.living().into_keys().eq(["a", "new"]));
+
+    inventory.in_force.insert("k".into(), 2);
+    folder.write(&mut inventory).await.unwrap();
+    let path = Path::from("cluster-7/logs-4-10");
+    let (_, rest) = store.decode::<Inventory>(&path).await.unwrap();
+    assert_eq!(rest, b"\x01\x01k\x02"[..]);
+    assert_eq!(folder.read().await.unwrap().in_force, inventory.in_force);
 }

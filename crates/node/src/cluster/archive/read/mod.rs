@@ -4,6 +4,7 @@ mod commands;
 pub(super) mod history;
 pub(super) mod offline;
 pub(super) mod replay;
+mod state;
 mod verify;
 
 use std::path::PathBuf;
@@ -13,6 +14,7 @@ use quorate_core::Timestamp;
 
 use self::history::{Histories, History};
 pub use self::offline::Offline;
+pub use self::state::ArchivedState;
 use super::batch::Batch;
 use super::error::list;
 use super::format::inventory::{ClusterFolder, Inventory, clusters};
@@ -78,7 +80,7 @@ impl Archive {
     }
 
     /// Writes the state of a log at a moment to a [backup](crate::Cluster::backup), for example to
-    /// look at it or to edit it.
+    /// edit it. [`Self::state`] needs no file.
     ///
     /// # Errors
     /// As [`Cluster::restore_from`](crate::Cluster::restore_from).

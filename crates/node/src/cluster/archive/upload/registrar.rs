@@ -43,8 +43,8 @@ struct Registrar {
 struct Known {
     root: ClusterFolder,
     inventory: Inventory,
-    /// Logs of the last inventory in the store. `None` if a call has saved that.
-    stored: Option<BTreeMap<Key, Listed>>,
+    /// The last inventory in the store. `None` if a call has saved that.
+    stored: Option<Inventory>,
     listed_at: Instant,
     compared_at: Instant,
     written_at: Instant,
@@ -218,7 +218,7 @@ impl Known {
         };
         Ok(Self {
             root,
-            stored: (!inventory.is_saved).then(|| inventory.logs.clone()),
+            stored: (!inventory.is_saved).then(|| inventory.clone()),
             inventory,
             listed_at: Instant::now(),
             compared_at: Instant::now(),
@@ -240,12 +240,14 @@ impl Known {
         fn facts<'a>((key, listed): (&'a Key, &'a Listed)) -> impl PartialEq + 'a {
             (key, &listed.description, listed.archived, listed.ended)
         }
-        let logs = &self.inventory.logs;
-        let is_same = |stored: &BTreeMap<_, _>| stored.iter().map(facts).eq(logs.iter().map(facts));
+        let Inventory { logs, in_force, .. } = &self.inventory;
+        let is_same = |stored: &Inventory| {
+            stored.logs.iter().map(facts).eq(logs.iter().map(facts)) && stored.in_force == *in_force
+        };
         if !self.stored.as_ref().is_some_and(is_same) || self.written_at.elapsed() >= WRITE_EVERY {
             self.written_at = Instant::now();
             self.root.write(&mut self.inventory).await?;
-            self.stored = Some(self.inventory.logs.clone());
+            self.stored = Some(self.inventory.clone());
         }
         Ok(())
     }
