@@ -22,5 +22,7 @@ until (: </dev/tcp/127.0.0.1/8333) 2>/dev/null; do
     [ "$SECONDS" -lt 120 ] || { cat "$dir/log"; exit 1; }
     sleep 0.2
 done
-echo 's3.bucket.create -name archive' | weed -logtostderr shell -master=127.0.0.1:9333
+# With versions, a delete only hides an object.
+printf '%s\n' 's3.bucket.create -name archive' 's3.bucket.versioning -name archive -status Enabled' |
+    weed -logtostderr shell -master=127.0.0.1:9333
 env -i "$1" 8333

@@ -37,6 +37,9 @@ pub struct Faults {
     /// Part of the paths to which nothing can be written.
     pub refused_puts: Option<&'static str>,
     pub refuses_deletes: bool,
+    /// Bytes a second that all uploads share. Each is given up after 30 s.
+    pub uplink: Option<usize>,
+    uploads: usize,
 }
 
 impl FaultyStore {
@@ -49,6 +52,8 @@ impl FaultyStore {
             delay: None,
             refused_puts: None,
             refuses_deletes: false,
+            uplink: None,
+            uploads: 0,
         };
         Self {
             inner: Arc::default(),
@@ -90,6 +95,24 @@ impl FaultyStore {
         Ok(())
     }
 
+    async fn send(&self, mut bytes: usize) -> Result<()> {
+        let Some(rate) = self.faults().uplink else {
+            return Ok(());
+        };
+        self.faults().uploads += 1;
+        for _ in 0..300 {
+            sleep(Duration::from_millis(100)).await;
+            bytes = bytes.saturating_sub(rate / 10 / self.faults().uploads);
+            if bytes == 0 {
+                break;
+            }
+        }
+        self.faults().uploads -= 1;
+        (bytes == 0)
+            .then_some(())
+            .ok_or_else(|| failure("timed out"))
+    }
+
     async fn request<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         self.faults().requests += 1;
         self.travel().await?;
@@ -117,6 +140,7 @@ impl ObjectStore for FaultyStore {
         if refused.is_some_and(|part| path.as_ref().contains(part)) {
             return self.request(async { Err(failure("denied")) }).await;
         }
+        self.send(payload.content_length()).await?;
         self.request(self.inner.put_opts(path, payload, options))
             .await
     }

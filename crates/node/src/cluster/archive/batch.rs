@@ -2,9 +2,11 @@
 
 use std::fmt;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::{StreamExt, stream};
 
+use super::read::ahead;
 use super::{Archive, ArchiveError, Point, Result};
 use crate::runtime::{BoxFuture, lock};
 
@@ -86,6 +88,8 @@ pub(super) type Job<'a> = (&'a str, BoxFuture<'a, Result<LogReport>>);
 pub(super) struct Batch<'a> {
     pub(super) archive: &'a Archive,
     progress: Mutex<Progress>,
+    /// Number of the logs on which it works together.
+    at_once: AtomicU64,
 }
 
 impl<'a> Batch<'a> {
@@ -97,7 +101,13 @@ impl<'a> Batch<'a> {
         Self {
             archive,
             progress: progress.into(),
+            at_once: AtomicU64::new(1),
         }
+    }
+
+    /// Returns the bytes that may be read ahead for one log.
+    pub(super) fn read_ahead_bytes(&self) -> u64 {
+        ahead::BYTES_MAX / self.at_once.load(Ordering::Relaxed)
     }
 
     pub(super) fn on_object(&self, log: &str, bytes: usize) {
@@ -120,6 +130,8 @@ impl<'a> Batch<'a> {
     /// Does all jobs, also after one has failed.
     pub(super) async fn run(&self, jobs: Vec<Job<'_>>, at_once: usize) -> Result<Vec<LogReport>> {
         lock(&self.progress).logs = jobs.len();
+        let together = at_once.min(jobs.len()).max(1);
+        self.at_once.store(together as u64, Ordering::Relaxed);
         let mut named = Vec::new();
         for (name, work) in jobs {
             named.push(async move { (name.to_owned(), work.await) });

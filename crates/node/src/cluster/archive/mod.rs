@@ -55,6 +55,8 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 #[must_use]
 pub struct Archive {
     store: Store,
+    /// Place of the store, if that is a directory.
+    directory: Option<Arc<Path>>,
     interval: Duration,
     window: Duration,
     cluster: Option<u64>,
@@ -68,6 +70,7 @@ impl Archive {
     pub fn new(store: Arc<dyn ObjectStore>) -> Self {
         Self {
             store: Store(store),
+            directory: None,
             interval: Duration::from_secs(10),
             window: 7 * DAY,
             cluster: None,
@@ -91,9 +94,15 @@ impl Archive {
             .create(path)
             .map_err(ArchiveError::at(path))?;
         let store = LocalFileSystem::new_with_prefix(path)?;
-        Ok(Self::new(Arc::new(
+        let mut this = Self::new(Arc::new(
             store.with_fsync(true).with_automatic_cleanup(true),
-        )))
+        ));
+        this.directory = Some(
+            std::path::absolute(path)
+                .map_err(ArchiveError::at(path))?
+                .into(),
+        );
+        Ok(this)
     }
 
     /// Sets the longest time for which a write waits for its upload, from 10 ms to a day.

@@ -349,3 +349,69 @@ fn health_names_a_host_whose_archive_is_in_another_store() {
         });
     });
 }
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn archive_catches_up_over_a_narrow_link() {
+    simulate(0..1, |world| {
+        let store = start(world, 1, "raft");
+        world.on(1, async move |cluster| {
+            let names = ["a", "b", "c", "d"];
+            for name in names {
+                create(&cluster, name, "raft").await?;
+                cluster.until_archived(name).await?;
+            }
+            store.faults().down_until = elapsed() + 10 * SECOND;
+            for name in names {
+                let log = cluster.log::<List>(name).await?;
+                for id in 0..10 {
+                    log.execute(&(id, "a".repeat(100_000))).await?;
+                }
+            }
+            // The four logs need 40 s, and an upload may take 30.
+            store.faults().uplink = Some(100_000);
+            sleep(85 * SECOND).await;
+            for name in names {
+                let archived = ids_at(&archive_in(&store), name, Moment::Latest).await?;
+                assert_eq!(archived.len(), 10);
+            }
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn many_small_pieces_bring_no_base_and_are_read_together_from_the_archive() {
+    simulate(0..1, |world| {
+        let store = FaultyStore::new(0);
+        store.faults().delay = Some(Duration::ZERO);
+        let archive = archive_in(&store).upload_every(SECOND / 100);
+        start_with(world, 1, archive.clone());
+        world.on(1, async move |cluster| {
+            create(&cluster, "a", "raft").await?;
+            for id in 0..1100 {
+                write(&cluster, "a", [id]).await?;
+                sleep(SECOND / 30).await;
+            }
+            cluster.until_archived("a").await?;
+            assert_eq!(objects(&store, "_base").await.len(), 1);
+
+            store.faults().delay = Some(SECOND * 30 / 1000);
+            let began = elapsed();
+            assert_eq!(ids_at(&archive, "a", Moment::Latest).await?.len(), 1100);
+            let commands = archive.commands("a", "0".parse()?, Moment::Latest).await?;
+            assert_eq!(commands.len(), 1100);
+            archive.verify(&offline()).await?;
+            // One at a time, each of the three would take over 30 s.
+            assert!(elapsed() < began + 30 * SECOND);
+            Ok(())
+        });
+    });
+}

@@ -1,6 +1,7 @@
 //! Bases: a [`Head`] and a snapshot, cut into parts. Each part is an object, so no request holds a
 //! whole state, and a failed one is repeated alone.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,7 +12,8 @@ use tokio::time::sleep;
 
 use super::name::{Base, Content, Object, Series};
 use super::store::Store;
-use super::{Digest, OBJECT_BYTES, encode};
+use super::uplink::Uplink;
+use super::{Digest, encode};
 use crate::archive::{ArchiveError, Point, Result};
 use crate::remote::export::Pieces;
 use crate::runtime::system::random;
@@ -43,7 +45,9 @@ pub(crate) struct Upload {
     last: Point,
     pub(crate) base: Base,
     part: Vec<Bytes>,
+    /// Size of that part.
     bytes: u64,
+    pub(crate) uplink: Arc<Uplink>,
 }
 
 impl Upload {
@@ -67,6 +71,7 @@ impl Upload {
             },
             part: vec![encode(&head).into()],
             bytes: 0,
+            uplink: Arc::new(Uplink::new()),
         }
     }
 
@@ -95,9 +100,10 @@ impl Upload {
             parts: number,
             ..
         } = self.base;
-        if self.bytes >= u64::from(number + 1) * OBJECT_BYTES {
+        if self.bytes >= self.uplink.object_bytes() {
             self.put(Content::Part { attempt, number }).await?;
             self.base.parts += 1;
+            self.bytes = 0;
         }
         self.bytes += chunk.len() as u64;
         self.part.push(chunk);
@@ -116,11 +122,16 @@ impl Upload {
         let part = std::mem::take(&mut self.part);
         // One failure must not waste the parts before it.
         for pause in PAUSES.into_iter().filter(|_| self.base.parts > 0) {
-            if self.store.put(&path, part.clone()).await.is_ok() {
+            if self
+                .uplink
+                .put(&self.store, &path, part.clone())
+                .await
+                .is_ok()
+            {
                 return Ok(());
             }
             sleep(Duration::from_secs(pause)).await;
         }
-        self.store.put(&path, part).await
+        self.uplink.put(&self.store, &path, part).await
     }
 }

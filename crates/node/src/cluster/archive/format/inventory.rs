@@ -43,7 +43,7 @@ impl Key {
     }
 }
 
-fn folder_of(cluster: u64) -> Path {
+pub(crate) fn folder_of(cluster: u64) -> Path {
     Path::from(format!("cluster-{cluster}"))
 }
 

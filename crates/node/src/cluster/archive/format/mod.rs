@@ -16,6 +16,7 @@ pub(super) mod piece;
 pub(super) mod store;
 #[cfg(test)]
 mod tests;
+pub(super) mod uplink;
 
 use quorate_core::StateMachine;
 use serde::{Deserialize, Serialize};

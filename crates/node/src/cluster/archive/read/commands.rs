@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use quorate_core::{AppliedCommands, Timestamp};
 
+use super::ahead::{self, ReadAhead};
 use super::history::History;
 use crate::FeedEntry;
 use crate::archive::format::name::Object;
@@ -67,11 +68,20 @@ impl Search {
             .first()
             .map(Object::start)
             .unwrap_or_default();
-        for object in history.chain.0.clone() {
+        let (from, to) = (self.from, self.to);
+        let is_wanted = move |object: &Object| {
+            object.is_piece() && !from.follows(object.last) && to.includes(object.start())
+        };
+        let objects = history.chain.0.clone();
+        let wanted = objects.iter().copied().filter(is_wanted);
+        let requests: Vec<_> = wanted
+            .map(|piece| history.request(archive, piece))
+            .collect();
+        let mut fetched = ReadAhead::new(ahead::BYTES_MAX, requests.into_iter());
+        for object in objects {
             self.check_gap(last, object.start())?;
-            let is_wanted = !self.from.follows(object.last) && self.to.includes(object.start());
-            if object.is_piece() && is_wanted {
-                let piece = Piece::get(&archive.store, &history.folder, object).await;
+            if is_wanted(&object) {
+                let piece = fetched.next().await;
                 let piece =
                     piece.inspect_err(|_| history.chain.0.retain(|other| *other != object))?;
                 self.add(piece.starting_at(last.position.next()), last.time)?;

@@ -6,11 +6,13 @@ use object_store::path::Path;
 use quorate_core::{Position, Restored, Rng, Timestamp};
 
 use super::Offline;
+use super::ahead::Request;
 use super::replay::{Failure, Replay};
 use crate::archive::batch::Batch;
 use crate::archive::format::chain::Chain;
 use crate::archive::format::inventory::{Description, Listed};
 use crate::archive::format::name::{Content, Object};
+use crate::archive::format::piece::Piece;
 use crate::archive::moment::{AHEAD_MAX, wall_time};
 use crate::archive::{Archive, ArchiveError, LogReport, Moment, Point, Result, Span};
 use crate::cluster::machine::AnyMachine;
@@ -56,6 +58,14 @@ impl History {
             has_end: end.is_some_and(|end| end.position >= found.position)
                 || objects.iter().all(Object::is_saved),
         })
+    }
+
+    /// Returns the request for one of its pieces.
+    pub(super) fn request(&self, archive: &Archive, piece: Object) -> Request<Piece> {
+        let store = archive.store.clone();
+        let folder = self.folder.clone();
+        let get = async move { Piece::get(&store, &folder, piece).await };
+        (piece.bytes, Box::pin(get))
     }
 
     pub(super) const fn may_lack_end(&self) -> bool {

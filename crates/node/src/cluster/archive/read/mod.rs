@@ -1,5 +1,6 @@
 //! Calls that read an archive, and need no cluster.
 
+pub(super) mod ahead;
 mod commands;
 pub(super) mod history;
 pub(super) mod offline;

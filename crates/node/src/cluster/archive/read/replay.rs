@@ -4,17 +4,16 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use futures_util::future::join;
 use quorate_core::{Restored, SnapshotMeta};
 use quorate_journal::DiskFile;
 
 use super::Offline;
+use super::ahead::ReadAhead;
 use super::history::History;
 use crate::archive::batch::Batch;
-use crate::archive::format::Digest;
 use crate::archive::format::base::{Form, Head};
 use crate::archive::format::name::Object;
-use crate::archive::format::piece::Piece;
+use crate::archive::format::{Digest, OBJECT_BYTES};
 use crate::archive::{ArchiveError, Moment, Point, Result};
 use crate::cluster::machine::{AnyMachine, Chunks};
 use crate::cluster::restore;
@@ -24,7 +23,7 @@ use crate::remote::export::{PIECE_BYTES, chunks_of};
 use crate::runtime::any_disk::AnyFile;
 use crate::runtime::files::{self, Reader};
 use crate::runtime::system::random;
-use crate::runtime::tasks::spawn_blocking;
+use crate::runtime::tasks::{boxed, spawn_blocking};
 
 const WAY_OUT: &str = "use the program that wrote the log, or `Archive::accept_other_results`";
 
@@ -74,9 +73,14 @@ impl Replay<'_> {
             .constructors
             .build();
         let mut unconfirmed = None;
-        let mut next = self.fetch(pieces.first()).await?;
-        for number in 1.. {
-            let Some(piece) = next.take() else { break };
+        let requests = pieces
+            .iter()
+            .map(|piece| self.history.request(self.batch.archive, *piece));
+        let mut fetched = ReadAhead::new(self.batch.read_ahead_bytes(), requests);
+        for (number, object) in (1..).zip(pieces) {
+            let piece = fetched.next().await.map_err(Failure::at(*object))?;
+            self.batch
+                .on_object(&self.history.listed.description.name, object.bytes as usize);
             let mut piece = piece.starting_at(last.position.next());
             let is_cut = piece.end_at(moment);
             if piece.head.build != own_build && !piece.entries.runs.is_empty() {
@@ -89,14 +93,14 @@ impl Replay<'_> {
                 .digest
                 .filter(|_| !is_cut && number + 2 >= pieces.len());
             let applied = spawn_blocking(move || state.followed_by(piece.entries.runs.into_iter()));
-            let (applied, fetched) =
-                join(applied, self.fetch(pieces.get(number).filter(|_| !is_cut))).await;
-            let applied = applied.map_err(ArchiveError::from)?;
+            let applied = applied.await.map_err(ArchiveError::from)?;
             let applied = applied.map_err(|halted| ArchiveError::State(halted.to_string()))?;
             let (checked, is_confirmed) = self.compare(applied, digest, last).await?;
             unconfirmed.take_if(|_| is_confirmed);
             state = checked;
-            next = fetched?;
+            if is_cut {
+                break;
+            }
         }
         if let Some(build) = unconfirmed.filter(|_| !self.batch.archive.accepts_other_results) {
             let why =
@@ -104,16 +108,6 @@ impl Replay<'_> {
             return Err(ArchiveError::State(why).into());
         }
         Ok((last, state))
-    }
-
-    async fn fetch(&self, object: Option<&Object>) -> Result<Option<Piece>, Failure> {
-        let Some(&object) = object else {
-            return Ok(None);
-        };
-        let piece = Piece::get(&self.batch.archive.store, &self.history.folder, object).await;
-        self.batch
-            .on_object(&self.history.listed.description.name, object.bytes as usize);
-        piece.map(Some).map_err(Failure::at(object))
     }
 
     /// Fails if a state differs from the log's. Returns `true` with it if it was compared.
@@ -187,8 +181,14 @@ impl Replay<'_> {
             rest: None,
             path,
         };
-        for part in parts {
-            let bytes = store.get(&part.path(folder)).await?;
+        let requests = parts.map(|part| {
+            let store = store.clone();
+            let path = part.path(folder);
+            (OBJECT_BYTES, boxed(async move { store.get(&path).await }))
+        });
+        let mut fetched = ReadAhead::new(self.batch.read_ahead_bytes(), requests);
+        for _ in base.parts().skip(1) {
+            let bytes = fetched.next().await?;
             self.batch.on_object(&listed.description.name, bytes.len());
             let appended = spawn_blocking(move || download.append(&bytes).map(|()| download));
             download = appended

@@ -8,6 +8,7 @@
 //! | `uploader.rs` | uploads pieces and bases when they are due |
 //! | `retention.rs` | deletes what no moment in the window needs |
 //! | `registrar.rs` | keeps the inventory, on the leader of the catalog |
+//! | `unfinished.rs` | deletes the temporary files of a crash in a directory |
 //! | `witness.rs` | compares this host's store and clock with those of the others |
 
 mod lead;
@@ -15,6 +16,7 @@ mod registrar;
 mod retention;
 mod tail;
 mod takeover;
+mod unfinished;
 mod uploader;
 mod witness;
 
@@ -34,6 +36,7 @@ use self::lead::Lead;
 use self::witness::Witnessed;
 use super::Archive;
 use super::format::OBJECT_BYTES;
+use super::format::uplink::Uplink;
 use super::moment::{before, wall_time};
 use crate::cluster::machine::AnyMachine;
 use crate::cluster::typed::Typed;
@@ -70,6 +73,7 @@ pub(in crate::cluster) struct Archiver {
     /// A permit for each byte that the tails of all logs may hold.
     memory: Arc<Semaphore>,
     requests: Semaphore,
+    uplink: Arc<Uplink>,
     bases: Arc<Semaphore>,
     /// Only one log at a time lists all its objects.
     retention: Semaphore,
@@ -94,6 +98,7 @@ impl Archiver {
             piece_bytes: OBJECT_BYTES.min(budget / 8 / REQUESTS_MAX as u64),
             memory: Semaphore::new(((budget / 16) as usize).min(Semaphore::MAX_PERMITS)).into(),
             requests: Semaphore::new(REQUESTS_MAX),
+            uplink: Uplink::new().into(),
             bases: Semaphore::new(BASES_MAX).into(),
             retention: Semaphore::new(1),
             stop: watch::Sender::new(false),

@@ -11,9 +11,11 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::lead::{Chore, Lead};
-use super::{Archiver, retention};
+use super::{Archiver, retention, unfinished};
 use crate::ClusterError;
-use crate::archive::format::inventory::{ClusterFolder, Description, Inventory, Key, Listed};
+use crate::archive::format::inventory::{
+    ClusterFolder, Description, Inventory, Key, Listed, folder_of,
+};
 use crate::archive::format::store::Store;
 use crate::archive::moment::{before, wall_time};
 use crate::archive::{Archive, ArchiveError, Point, Result};
@@ -51,12 +53,16 @@ struct Known {
     /// Log time behind which no former leader has written an inventory. `None` before the first
     /// round.
     alone_since: Option<Timestamp>,
+    /// `true` once the files of unfinished uploads were looked for.
+    has_swept: bool,
 }
 
 #[derive(Default)]
 struct Garbage {
     inventories: Vec<Path>,
     logs: Vec<Key>,
+    /// `true` if the files of unfinished uploads are looked for.
+    has_unfinished: bool,
 }
 
 pub(super) async fn run(archiver: Arc<Archiver>, lead: Arc<Lead>) {
@@ -171,23 +177,28 @@ impl Registrar {
         let garbage = Garbage {
             inventories: known.root.outdated(),
             logs: expired.map(|(key, _)| *key).collect(),
+            has_unfinished: !std::mem::replace(&mut known.has_swept, true),
         };
-        let store = self.archiver.archive.store.clone();
-        self.cleanup.spawn(garbage.delete(store, self.cluster));
+        let archive = self.archiver.archive.clone();
+        self.cleanup.spawn(garbage.delete(archive, self.cluster));
     }
 }
 
 impl Garbage {
     /// Returns what it has deleted, and the first error.
-    async fn delete(self, store: Store, cluster: u64) -> (Self, Result<()>) {
+    async fn delete(self, archive: Archive, cluster: u64) -> (Self, Result<()>) {
+        let store = &archive.store;
         let mut deleted = Self::default();
         let mut outcome = Ok(());
         for key in self.logs {
-            outcome = delete_log(&store, &key.folder(cluster)).await;
+            outcome = delete_log(store, &key.folder(cluster)).await;
             if outcome.is_err() {
                 break;
             }
             deleted.logs.push(key);
+        }
+        if self.has_unfinished {
+            outcome = outcome.and(unfinished::delete(&archive, &folder_of(cluster)).await);
         }
         // In steps, because a lock refuses only the younger ones.
         for paths in self.inventories.chunks(16) {
@@ -224,6 +235,7 @@ impl Known {
             compared_at: Instant::now(),
             written_at: Instant::now(),
             alone_since: None,
+            has_swept: false,
         })
     }
 

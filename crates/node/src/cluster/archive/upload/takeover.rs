@@ -88,7 +88,6 @@ impl Uploader {
             self.lead.on_gap(after, before);
         }
         cursor.last = cursor.base;
-        cursor.pieces = 0;
         cursor.bytes = 0;
         self.lead.on_archived(look.last, look.at);
         Ok(())
@@ -218,7 +217,6 @@ fn cursor_behind(kept: &[Object], series: Series) -> Cursor {
         series,
         last: kept.last().copied(),
         base: kept.iter().rfind(|object| !object.is_piece()).copied(),
-        pieces: pieces.clone().count() as u32,
         bytes: pieces.map(|object| object.bytes).sum(),
     }
 }

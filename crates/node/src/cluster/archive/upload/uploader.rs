@@ -24,8 +24,6 @@ use crate::runtime::BoxFuture;
 use crate::runtime::system::random;
 use crate::runtime::tasks::spawn_blocking;
 
-/// Number of pieces after which a base follows, so that a restore needs few requests.
-const PIECES_MAX: u32 = 1000;
 /// Size of the pieces that outweigh any smaller base. Otherwise a base would follow each piece.
 const PIECE_BYTES_MIN: u64 = 64 << 20;
 /// Time for the last uploads of a lead. Those of a dropped log are in no other place.
@@ -39,9 +37,7 @@ pub(super) struct Cursor {
     /// Object that the next piece follows.
     pub(super) last: Option<Object>,
     pub(super) base: Option<Object>,
-    /// Number of the pieces behind that base.
-    pub(super) pieces: u32,
-    /// Their size.
+    /// Size of the pieces behind that base.
     pub(super) bytes: u64,
 }
 
@@ -214,7 +210,6 @@ impl Uploader {
                 upload.await
             });
             cursor.base = None;
-            cursor.pieces = 0;
             cursor.bytes = 0;
         }
         Ok(())
@@ -227,8 +222,9 @@ impl Uploader {
             return Ok(false);
         };
         let mut weight = piece.entries.weight();
+        let uplink = &self.archiver.uplink;
         // With some slack, so that a full tail is one piece.
-        while weight < self.archiver.piece_bytes / 4 * 5
+        while weight < uplink.object_bytes().min(self.archiver.piece_bytes) / 4 * 5
             && piece.entries.last() < look.last.position
             && let Some(page) = self.lead.page(piece.entries.last().next()).await?
         {
@@ -244,14 +240,13 @@ impl Uploader {
         let bytes: usize = body.iter().map(bytes::Bytes::len).sum();
         let object = cursor.series.object(last, Content::Piece(first));
         let store = &self.archiver.archive.store;
-        store.put(&object.path(&self.folder), body).await?;
+        uplink.put(store, &object.path(&self.folder), body).await?;
         if !self.counts(object, cursor.last).await? {
             self.lead.on_loss();
             return Ok(false);
         }
         self.lead.release(last.position);
         cursor.last = Some(object);
-        cursor.pieces += 1;
         cursor.bytes += bytes as u64;
         Ok(true)
     }
@@ -303,6 +298,7 @@ impl Uploader {
             look.last,
             head,
         );
+        upload.uplink = Arc::clone(&self.archiver.uplink);
         upload.base.rules = self.rules(look.version);
         upload.base.follows_gap = follows_gap;
         let lead = Arc::clone(&self.lead);
@@ -324,8 +320,7 @@ impl Uploader {
         let is_outdated = |object: Object| {
             let base = object.base().unwrap_or_default();
             let bytes = u64::from(base.parts) * OBJECT_BYTES + object.bytes;
-            cursor.pieces >= PIECES_MAX
-                || cursor.bytes > bytes.max(PIECE_BYTES_MIN)
+            cursor.bytes > bytes.max(PIECE_BYTES_MIN)
                 || object.last.position < self.lead.wanted_base()
                 // A later program may be unable to run the commands before a switch.
                 || base.rules != self.rules(version)
