@@ -7,7 +7,7 @@ use quorate_core::{Instant, Position};
 use super::Keeper;
 use crate::catalog::{CopyId, LogId};
 use crate::driver::{CopyState, LogState};
-use crate::report::{CopyReport, Notes, Pace, Progress, Usage};
+use crate::report::{CopyReport, Notes, Pace, Progress, Report, Usage};
 use crate::view::thresholds::{STALL, WITHOUT_QUORUM};
 use crate::view::{Archived, Blame, Excuse, Trouble, Troubles};
 
@@ -139,6 +139,23 @@ impl Keeper {
             }
         }
         Some(longest)
+    }
+
+    /// Returns `true` if no host is known to upload with an older format than this one. With
+    /// `hears_all`, each host also has to be heard.
+    #[doc(hidden)]
+    pub fn hosts_know_archive_format(&self, format: u8, hears_all: bool) -> bool {
+        let is_older = |report: &Report| {
+            let mut notes = report.copies.values().map(|copy| copy.notes.archive);
+            match report.details.as_ref().and_then(|details| details.archive) {
+                Some(settings) => settings.format < format,
+                None => !report.is_confirmed || notes.any(|note| note.0.is_some()),
+            }
+        };
+        self.catalog.members().all(|(host, _)| {
+            let report = self.heard.report(host);
+            report.map_or(!hears_all, |report| !is_older(report))
+        })
     }
 
     /// Returns `true` if each host of a log has the catalog with this serial number, and

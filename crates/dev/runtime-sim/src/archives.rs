@@ -37,6 +37,7 @@ impl Archives {
     pub(crate) fn draw(dice: &Rc<Dice>) -> Self {
         let store = FaultyStore::new(dice.below(u64::MAX));
         let mut for_uploads = Archive::new(Arc::new(store.clone()));
+        store.faults().refuses_deletes = dice.below(8) == 0;
         let mut window = Duration::MAX;
         // The other runs have the settings that users get.
         if dice.below(4) > 0 {

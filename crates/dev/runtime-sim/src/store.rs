@@ -32,6 +32,7 @@ pub struct Faults {
     /// End of the outage, in which all requests fail.
     pub down_until: Duration,
     pub requests: u64,
+    pub puts: u64,
     /// Time that each request takes, instead of a random one.
     pub delay: Option<Duration>,
     /// Part of the paths to which nothing can be written.
@@ -49,6 +50,7 @@ impl FaultyStore {
             until: Duration::ZERO,
             down_until: Duration::ZERO,
             requests: 0,
+            puts: 0,
             delay: None,
             refused_puts: None,
             refuses_deletes: false,
@@ -136,6 +138,7 @@ impl ObjectStore for FaultyStore {
         payload: PutPayload,
         options: PutOptions,
     ) -> Result<PutResult> {
+        self.faults().puts += 1;
         let refused = self.faults().refused_puts;
         if refused.is_some_and(|part| path.as_ref().contains(part)) {
             return self.request(async { Err(failure("denied")) }).await;

@@ -104,6 +104,41 @@ async fn restore_and_expire(archive: &Archive) -> Result {
     Ok(())
 }
 
+/// Reads writes that are only in a pack, which is so large that a reader fetches ranges of it.
+async fn read_packs(archive: &Archive) -> Result {
+    let names = ["a", "b", "c", "d"];
+    let cluster = start(archive.clone().upload_every(Duration::from_secs(1))).await?;
+    let host = cluster.host(1);
+    let mut logs = Vec::new();
+    for name in names {
+        let spec = LogSpec::default().hosts([1, 2, 3].map(NodeId));
+        logs.push(host.create::<Texts>(name, spec).await?);
+    }
+    let archive = host.archive().await?;
+    let offline = Offline::new(cluster.dir(0), machines);
+    // The first pieces of a log are its own.
+    for count in 1..=8 {
+        for log in &logs {
+            log.execute(&"a".repeat(200_000)).await?;
+        }
+        sleep(Duration::from_secs(2)).await;
+        for name in names {
+            while archive
+                .state::<Texts>(name, Moment::Latest, &offline)
+                .await?
+                .0
+                .len()
+                < count
+            {
+                sleep(Duration::from_millis(100)).await;
+            }
+        }
+    }
+    archive.verify(&offline).await?;
+    cluster.shutdown().await;
+    Ok(())
+}
+
 #[tokio::main]
 async fn main() -> Result {
     let port = std::env::args()
@@ -118,6 +153,7 @@ async fn main() -> Result {
     let limit = Duration::from_secs(300);
     timeout(limit, undo(&archive)).await??;
     timeout(limit, restore_and_expire(&archive)).await??;
+    timeout(limit, read_packs(&archive)).await??;
     println!("the archive works with S3");
     Ok(())
 }

@@ -15,7 +15,8 @@
 //! ```
 //!
 //! The leader of each log uploads a *base*, which is a complete snapshot, and then *pieces* with
-//! the entries behind it. A restore loads a base, and applies the entries up to its moment.
+//! the entries behind it. A restore loads a base, and applies the entries up to its moment. The
+//! newest pieces of all logs on a host share a *pack*, so that many logs need few uploads.
 
 mod batch;
 mod empty;

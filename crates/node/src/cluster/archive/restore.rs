@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::batch::{Batch, Job};
 use super::format::inventory::Description;
+use super::format::pack::Packs;
 use super::read::Source;
 use super::read::history::Histories;
 use super::waiting::LIST_EVERY;
@@ -368,12 +369,13 @@ impl Cluster {
         for (kind, version) in &source.inventory.in_force {
             self.put_in_force(kind, *version).await?;
         }
+        let packs = source.packs(archive, None).await?;
         let batch = Batch::new(archive);
         let mut jobs: Vec<Job<'_>> = Vec::new();
         for (name, (_, listed)) in source.inventory.living() {
             jobs.push((
                 name,
-                boxed(self.restore_one(&source, &listed.description, replaces, &batch)),
+                boxed(self.restore_one(&source, &packs, &listed.description, replaces, &batch)),
             ));
         }
         let mut outcome = batch.run(jobs, AT_ONCE).await;
@@ -386,6 +388,7 @@ impl Cluster {
     async fn restore_one(
         &self,
         source: &Source,
+        packs: &Packs,
         log: &Description,
         replaces: Replaces,
         batch: &Batch<'_>,
@@ -394,7 +397,7 @@ impl Cluster {
         if log.is_in_memory() {
             return self.create_empty(log).await;
         }
-        let histories = source.histories(batch.archive, name).await?;
+        let histories = source.histories_with(batch.archive, name, packs).await?;
         if replaces == Replaces::Nothing
             && let Some((id, present)) = self.look_up(name, self.deadline()).await?
         {

@@ -81,7 +81,9 @@ fn disks_that_are_set_back_hide_no_archived_write() {
         });
         world.on(1, async |cluster| {
             write(&cluster, "a", 1..=5).await?;
-            Ok(cluster.until_archived("a").await?)
+            // So they are only in a pack.
+            sleep(2 * SECOND).await;
+            Ok(())
         });
         world.crash(1);
         before_start.set(Some(set_back));

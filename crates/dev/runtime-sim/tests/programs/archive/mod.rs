@@ -2,6 +2,7 @@
 
 mod damage;
 mod mistakes;
+mod packs;
 mod restores;
 mod saves;
 mod uploads;

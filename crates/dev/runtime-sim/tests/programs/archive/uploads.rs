@@ -131,8 +131,9 @@ fn archive_makes_few_requests() {
                 sleep(SECOND).await;
                 assert!(cluster.health().await.logs[0].archived.unwrap().behind < 11 * SECOND);
             }
-            // Every 10 s a piece and a look for the former, an inventory and a deletion.
-            assert!((35..=50).contains(&store.faults().requests));
+            // Every 10 s a pack and a look for the last own piece, an inventory and a deletion.
+            let requests = store.faults().requests;
+            assert!((35..=55).contains(&requests), "{requests}");
             Ok(())
         });
     });

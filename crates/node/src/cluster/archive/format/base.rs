@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::name::{Base, Content, Object, Series};
-use super::store::Store;
+use super::store::{FIRST, Store};
 use super::uplink::Uplink;
 use super::{Digest, encode};
 use crate::archive::{ArchiveError, Point, Result};
@@ -124,7 +124,7 @@ impl Upload {
         for pause in PAUSES.into_iter().filter(|_| self.base.parts > 0) {
             if self
                 .uplink
-                .put(&self.store, &path, part.clone())
+                .put(&self.store, FIRST, &path, part.clone())
                 .await
                 .is_ok()
             {
@@ -132,6 +132,6 @@ impl Upload {
             }
             sleep(Duration::from_secs(pause)).await;
         }
-        self.uplink.put(&self.store, &path, part).await
+        self.uplink.put(&self.store, FIRST, &path, part).await
     }
 }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::encode;
 use super::name::numbers;
-use super::store::{Store, unreadable};
+use super::store::{FIRST, Store, WITH_PACKS, unreadable};
 use crate::archive::{ArchiveError, Point, Result};
 
 /// One history of one log. Later logs are greater.
@@ -161,13 +161,20 @@ pub(crate) struct Inventory {
     /// fields, where release 0.1.4 ignores them.
     #[serde(skip)]
     pub(crate) in_force: BTreeMap<String, u16>,
+    /// `true` once the hosts may write packs. It is stored as the version of the object.
+    #[serde(skip)]
+    pub(crate) has_packs: bool,
 }
 
 impl Inventory {
     async fn get(store: &Store, path: &Path) -> Result<Self> {
-        let (mut this, rest) = store.decode::<Self>(path).await?;
+        let (version, body) = store.get_with_version(path).await?;
+        let decoded = postcard::take_from_bytes::<Self>(&body).ok();
+        let decoded = decoded.filter(|_| matches!(version, FIRST | WITH_PACKS));
+        let (mut this, rest) = decoded.ok_or_else(|| unreadable(path))?;
+        this.has_packs = version == WITH_PACKS;
         if !rest.is_empty() {
-            this.in_force = postcard::from_bytes(&rest).map_err(|_| unreadable(path))?;
+            this.in_force = postcard::from_bytes(rest).map_err(|_| unreadable(path))?;
         }
         Ok(this)
     }
@@ -322,7 +329,12 @@ impl ClusterFolder {
         inventory.version.time = inventory.version.time.plus_millis(1);
         self.versions.insert(inventory.version);
         let path = inventory.version.path(self.cluster);
-        self.store.put(&path, inventory.encode()).await
+        let version = if inventory.has_packs {
+            WITH_PACKS
+        } else {
+            FIRST
+        };
+        self.store.put_as(version, &path, inventory.encode()).await
     }
 
     /// Returns the inventories before the last two, oldest first. A reader may have listed the

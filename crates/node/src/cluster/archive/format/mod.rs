@@ -4,6 +4,7 @@
 //! CLUSTER/logs-SERIAL-TIME     inventory.rs: all logs, and how far each was archived
 //! CLUSTER/LOG-HISTORY/log      inventory.rs: name, kind and goals, until an inventory has them
 //! CLUSTER/LOG-HISTORY/TIME_…   name.rs: bases and pieces. chain.rs says which of them count
+//! CLUSTER/packs/TIME_…         pack.rs: the newest pieces of many logs
 //! ```
 //!
 //! Types that derive `Serialize` are stored, so their fields and variants never change.
@@ -12,6 +13,7 @@ pub(super) mod base;
 pub(super) mod chain;
 pub(super) mod inventory;
 pub(super) mod name;
+pub(super) mod pack;
 pub(super) mod piece;
 pub(super) mod store;
 #[cfg(test)]

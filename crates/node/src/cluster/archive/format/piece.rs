@@ -39,13 +39,18 @@ impl Piece {
 
     pub(crate) async fn get(store: &Store, folder: &Path, object: Object) -> Result<Self> {
         let path = object.path(folder);
-        let (head, stream) = store.decode(&path).await?;
+        Self::decode(&path, &store.get(&path).await?)
+    }
+
+    /// Reads what [`Self::encode`] returns. `path` is for the error.
+    pub(crate) fn decode(path: &Path, body: &Bytes) -> Result<Self> {
+        let (head, stream) = postcard::take_from_bytes(body).map_err(|_| unreadable(path))?;
         let frame = stream.get(EntryPage::STREAM_BEGIN.len() + size_of::<u32>()..);
-        let entries = frame
-            .and_then(|frame| EntryPage::decode(stream.slice_ref(frame), EntryStamp::default()));
+        let entries =
+            frame.and_then(|frame| EntryPage::decode(body.slice_ref(frame), EntryStamp::default()));
         Ok(Self {
             head,
-            entries: entries.ok_or_else(|| unreadable(&path))?,
+            entries: entries.ok_or_else(|| unreadable(path))?,
         })
     }
 
@@ -79,6 +84,14 @@ impl Piece {
             self.head.skipped.insert(start, end);
         }
         self.entries.runs.extend(next.entries.runs);
+    }
+
+    /// Appends the entries of a piece that follows or overlaps it, and takes over its digest.
+    pub(crate) fn merge(&mut self, next: Self) {
+        let mut next = next.starting_at(self.entries.last().next());
+        self.head.digest = next.head.digest;
+        self.head.build = next.head.build.take();
+        self.append(next);
     }
 
     /// Removes the entries before `first`.

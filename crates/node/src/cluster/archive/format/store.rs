@@ -3,6 +3,7 @@
 //! An object has the magic bytes, the version, a body, and the CRC-32C of its path and of all
 //! that. So an object under another name counts as damaged.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,15 +18,29 @@ use tokio::time::timeout;
 use super::name::Object;
 use crate::archive::{ArchiveError, Result};
 
-const HEAD: &[u8] = b"QRTARCHV\x01";
+const MAGIC: &[u8] = b"QRTARCHV";
+pub(super) const HEAD_BYTES: usize = MAGIC.len() + 1;
+pub(crate) const FIRST: u8 = 1;
+/// Version of packs, and of the inventories of a cluster that may have any. Release 0.1.4 refuses
+/// those inventories. Otherwise it would miss the packs, and restore an earlier state.
+pub(crate) const WITH_PACKS: u8 = 2;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Clone)]
 pub(crate) struct Store(pub(crate) Arc<dyn ObjectStore>);
 
 impl Store {
-    pub(crate) async fn put(&self, path: &Path, mut body: Vec<Bytes>) -> Result<()> {
-        body.insert(0, Bytes::from_static(HEAD));
+    pub(crate) async fn put(&self, path: &Path, body: Vec<Bytes>) -> Result<()> {
+        self.put_as(FIRST, path, body).await
+    }
+
+    pub(crate) async fn put_as(
+        &self,
+        version: u8,
+        path: &Path,
+        mut body: Vec<Bytes>,
+    ) -> Result<()> {
+        body.insert(0, [MAGIC, &[version]].concat().into());
         body.push(Bytes::copy_from_slice(&checksum(path, &body)));
         in_time(self.0.put(path, body.into_iter().collect()))
             .await
@@ -41,23 +56,40 @@ impl Store {
 
     /// Returns the body of an object.
     pub(crate) async fn get(&self, path: &Path) -> Result<Bytes> {
-        let mut bytes = match in_time(async { self.0.get(path).await?.bytes().await }).await {
-            Err(ArchiveError::Store(Error::NotFound { .. })) => {
-                return Err(ArchiveError::Damaged(format!(
-                    "the object {path} is missing"
-                )));
-            }
-            read => read?,
-        };
+        match self.get_with_version(path).await? {
+            (FIRST, body) => Ok(body),
+            _ => Err(unreadable(path)),
+        }
+    }
+
+    /// Returns some bytes of an object, unchecked.
+    pub(super) async fn get_range(&self, path: &Path, range: Range<u64>) -> Result<Bytes> {
+        let read = in_time(self.0.get_range(path, range.clone())).await;
+        // Stores have no common error for an object that was cut short.
+        if let Err(ArchiveError::Store(Error::Generic { .. })) = read
+            && in_time(self.0.head(path))
+                .await
+                .is_ok_and(|object| object.size <= range.start)
+        {
+            return Err(ArchiveError::Damaged(format!(
+                "the object {path} is damaged"
+            )));
+        }
+        unless_missing(path, read)
+    }
+
+    pub(super) async fn get_with_version(&self, path: &Path) -> Result<(u8, Bytes)> {
+        let read = in_time(async { self.0.get(path).await?.bytes().await }).await;
+        let mut bytes = unless_missing(path, read)?;
         let stored = bytes.split_off(bytes.len().saturating_sub(size_of::<u32>()));
         if stored != checksum(path, std::slice::from_ref(&bytes))[..] {
             return Err(ArchiveError::Damaged(format!(
                 "the object {path} is damaged"
             )));
-        } else if !bytes.starts_with(HEAD) {
+        } else if !bytes.starts_with(MAGIC) || bytes.len() < HEAD_BYTES {
             return Err(unreadable(path));
         }
-        Ok(bytes.slice(HEAD.len()..))
+        Ok((bytes[MAGIC.len()], bytes.slice(HEAD_BYTES..)))
     }
 
     /// Returns the value at the start of an object, and the bytes behind it.
@@ -69,6 +101,16 @@ impl Store {
 
     /// Lists the bases and pieces of a log that end at this log time or later, in any order.
     pub(crate) async fn objects(&self, folder: &Path, since: Timestamp) -> Result<Vec<Object>> {
+        self.list(folder, since, Object::parse).await
+    }
+
+    /// Does the same for any objects whose names begin with a log time.
+    pub(super) async fn list<T>(
+        &self,
+        folder: &Path,
+        since: Timestamp,
+        parse: fn(&str, u64) -> Option<T>,
+    ) -> Result<Vec<T>> {
         let mut listing = match since {
             Timestamp::ZERO => self.0.list(Some(folder)),
             since => self
@@ -78,7 +120,7 @@ impl Store {
         let mut objects = Vec::new();
         while let Some(listed) = in_time(listing.try_next()).await? {
             let name = listed.location.filename().unwrap_or_default();
-            objects.extend(Object::parse(name, listed.size));
+            objects.extend(parse(name, listed.size));
         }
         Ok(objects)
     }
@@ -109,7 +151,16 @@ pub(super) fn unreadable(path: &Path) -> ArchiveError {
     ))
 }
 
-fn checksum(path: &Path, parts: &[Bytes]) -> [u8; 4] {
+fn unless_missing(path: &Path, read: Result<Bytes>) -> Result<Bytes> {
+    match read {
+        Err(ArchiveError::Store(Error::NotFound { .. })) => Err(ArchiveError::Damaged(format!(
+            "the object {path} is missing"
+        ))),
+        read => read,
+    }
+}
+
+pub(super) fn checksum(path: &Path, parts: &[Bytes]) -> [u8; 4] {
     let of_path = crc32c::crc32c(path.as_ref().as_bytes());
     let append = |sum, part: &Bytes| crc32c::crc32c_append(sum, part);
     parts.iter().fold(of_path, append).to_le_bytes()

@@ -12,7 +12,8 @@ use quorate_core::{Epoch, NodeId, Timestamp};
 use super::chain::Chain;
 use super::inventory::{ClusterFolder, Description, Inventory, Key};
 use super::name::Object;
-use super::store::Store;
+use super::pack::{Item, Pack, Packs};
+use super::store::{Store, WITH_PACKS};
 use super::{Digest, base, encode, piece};
 
 /// Returns the indexes that can be restored from objects with these names, less their times.
@@ -115,4 +116,66 @@ async fn inventory_has_these_bytes_and_later_logs_complete_it() {
     let (_, rest) = store.decode::<Inventory>(&path).await.unwrap();
     assert_eq!(rest, b"\x01\x01k\x02"[..]);
     assert_eq!(folder.read().await.unwrap().in_force, inventory.in_force);
+}
+
+#[tokio::test]
+async fn pack_has_these_bytes() {
+    let store = Store(Arc::new(InMemory::new()));
+    let mut object = Object::parse("000000000000013_12_piece-10-11_3-4-5_6-7-8_9", 0).unwrap();
+    object.bytes = 4;
+    let key = Key {
+        log: LogId::new(1),
+        history: 2,
+    };
+    let pack = Pack {
+        run: 1,
+        number: 3,
+        needed_from: 2,
+        time: Timestamp(13),
+        pieces: 1,
+        bytes: 0,
+    };
+    let path = pack.path(7);
+    assert_eq!(
+        path.as_ref(),
+        "cluster-7/packs/000000000000013_1_3_2_pieces-1"
+    );
+    let body = Pack::encode(
+        &path,
+        &[Item {
+            key,
+            object,
+            body: "body".into(),
+        }],
+    );
+    store.put_as(WITH_PACKS, &path, body).await.unwrap();
+
+    let numbers = [
+        1,
+        2,
+        3,
+        4,
+        5,
+        6,
+        7,
+        8,
+        9,
+        10,
+        11,
+        12,
+        13,
+        141,
+        4,
+        crc32c::crc32c(b"body").into(),
+    ];
+    let entry = numbers.map(u64::to_le_bytes).concat();
+    let checksum = crc32c::crc32c(&[path.as_ref().as_bytes(), &entry].concat()).to_le_bytes();
+    let golden = [&b"QRTARCHV\x02"[..], &entry, &checksum, b"body"].concat();
+    let stored = store.0.get(&path).await.unwrap().bytes().await.unwrap();
+    assert_eq!(stored[..stored.len() - 4], golden);
+
+    let listed = Pack::list(&store, 7, Timestamp::ZERO).await.unwrap();
+    let mut packs = Packs::default();
+    packs.follow(&store, 7, listed, &|_| true, 0).await.unwrap();
+    assert_eq!(packs.of(key)[0].object, object);
 }

@@ -58,11 +58,17 @@ impl Uplink {
         self.load.borrow().limit.min(OBJECT_BYTES)
     }
 
-    pub(crate) async fn put(&self, store: &Store, path: &Path, body: Vec<Bytes>) -> Result<()> {
+    pub(crate) async fn put(
+        &self,
+        store: &Store,
+        version: u8,
+        path: &Path,
+        body: Vec<Bytes>,
+    ) -> Result<()> {
         let bytes = body.iter().map(|part| part.len() as u64).sum();
         let _share = self.share(bytes).await;
         let began = Instant::now();
-        let outcome = store.put(path, body).await;
+        let outcome = store.put_as(version, path, body).await;
         self.load.send_modify(|load| {
             if outcome.is_err() || began.elapsed() > SLOW {
                 load.limit = LIMIT_MIN.max(load.limit / 2);

@@ -13,10 +13,10 @@ pub(crate) const BYTES_MAX: u64 = 64 << 20;
 const OBJECTS_MAX: usize = 32;
 
 /// The size of an object, and the request for it.
-pub(super) type Request<T> = (u64, BoxFuture<'static, Result<T>>);
+pub(crate) type Request<T> = (u64, BoxFuture<'static, Result<T>>);
 
 /// Results of requests, in their order. Dropping it cancels the remaining ones.
-pub(super) struct ReadAhead<'a, T> {
+pub(crate) struct ReadAhead<'a, T> {
     requests: Box<dyn Iterator<Item = Request<T>> + Send + 'a>,
     bytes_max: u64,
     /// Sizes of the objects that were requested, and are not taken yet.
@@ -29,7 +29,7 @@ pub(super) struct ReadAhead<'a, T> {
 
 impl<'a, T: Send + 'static> ReadAhead<'a, T> {
     /// Exceeds `bytes_max` by at most one object.
-    pub(super) fn new(
+    pub(crate) fn new(
         bytes_max: u64,
         requests: impl Iterator<Item = Request<T>> + Send + 'a,
     ) -> Self {
@@ -47,7 +47,7 @@ impl<'a, T: Send + 'static> ReadAhead<'a, T> {
     ///
     /// # Panics
     /// If there is no further request.
-    pub(super) async fn next(&mut self) -> Result<T> {
+    pub(crate) async fn next(&mut self) -> Result<T> {
         self.fill();
         loop {
             if let Some(result) = self.arrived.remove(&self.taken) {

@@ -49,9 +49,15 @@ impl Archive {
                 bytes: 0,
             };
             for number in 0..histories.0.len() {
-                match search.read(self, &mut histories.0[number]).await {
-                    Err(ArchiveError::Damaged(why)) => return Err(histories.unavailable(why)),
-                    read => read?,
+                let (count, bytes) = (search.found.len(), search.bytes);
+                loop {
+                    match search.read(self, &mut histories.0[number]).await {
+                        Ok(true) => break,
+                        Ok(false) => search.found.truncate(count),
+                        Err(ArchiveError::Damaged(why)) => return Err(histories.unavailable(why)),
+                        Err(error) => return Err(error),
+                    }
+                    search.bytes = bytes;
                 }
             }
             Ok(search.found)
@@ -61,7 +67,8 @@ impl Archive {
 }
 
 impl Search {
-    async fn read(&mut self, archive: &Archive, history: &mut History) -> Result<()> {
+    /// Returns `false` if the history has changed, and has to be read again.
+    async fn read(&mut self, archive: &Archive, history: &mut History) -> Result<bool> {
         let mut last = history
             .chain
             .0
@@ -82,13 +89,16 @@ impl Search {
             self.check_gap(last, object.start())?;
             if is_wanted(&object) {
                 let piece = fetched.next().await;
-                let piece =
-                    piece.inspect_err(|_| history.chain.0.retain(|other| *other != object))?;
-                self.add(piece.starting_at(last.position.next()), last.time)?;
+                if matches!(piece, Err(ArchiveError::Damaged(_)))
+                    && !history.on_unreadable(archive, object).await?
+                {
+                    return Ok(false);
+                }
+                self.add(piece?.starting_at(last.position.next()), last.time)?;
             }
             last = last.max(object.last);
         }
-        self.check_gap(last, history.last)
+        self.check_gap(last, history.last).map(|()| true)
     }
 
     /// Fails if wanted entries are missing behind `after`, up to `upto`.

@@ -12,6 +12,7 @@ use crate::archive::batch::Batch;
 use crate::archive::format::chain::Chain;
 use crate::archive::format::inventory::{Description, Listed};
 use crate::archive::format::name::{Content, Object};
+use crate::archive::format::pack::Packed;
 use crate::archive::format::piece::Piece;
 use crate::archive::moment::{AHEAD_MAX, wall_time};
 use crate::archive::{Archive, ArchiveError, LogReport, Moment, Point, Result, Span};
@@ -29,6 +30,8 @@ pub(crate) struct History {
     pub(super) chain: Chain,
     /// Bases that have lost a part.
     pub(super) incomplete: Vec<Object>,
+    /// Pieces in packs that no own object covers.
+    pub(super) packed: Vec<Packed>,
     /// Last entry that was ever archived.
     pub(super) last: Point,
     /// `true` if the archive had caught up before a drop.
@@ -36,8 +39,15 @@ pub(crate) struct History {
 }
 
 impl History {
-    pub(super) async fn list(archive: &Archive, folder: Path, listed: &Listed) -> Result<Self> {
-        let objects = archive.store.objects(&folder, Timestamp::ZERO).await?;
+    pub(super) async fn list(
+        archive: &Archive,
+        folder: Path,
+        listed: &Listed,
+        packed: &[Packed],
+    ) -> Result<Self> {
+        let mut objects = archive.store.objects(&folder, Timestamp::ZERO).await?;
+        let packed = Packed::behind(packed, &objects);
+        objects.extend(packed.iter().map(|packed| packed.object));
         let mut chain = Chain::of(&objects);
         let found = chain.last().unwrap_or_default();
         let incomplete = chain.remove_incomplete(&objects);
@@ -53,6 +63,7 @@ impl History {
             listed: listed.clone(),
             chain,
             incomplete,
+            packed,
             last: if lacks_end { known } else { found },
             // A saved state never claims to be the last.
             has_end: end.is_some_and(|end| end.position >= found.position)
@@ -60,11 +71,40 @@ impl History {
         })
     }
 
+    fn find_packed(&self, piece: Object) -> Option<&Packed> {
+        self.packed.iter().find(|packed| packed.object == piece)
+    }
+
+    /// Takes note of an object that cannot be read. Returns `false` if that is no damage, because
+    /// it was in a pack that own objects have replaced. The history has those then.
+    pub(super) async fn on_unreadable(
+        &mut self,
+        archive: &Archive,
+        object: Object,
+    ) -> Result<bool> {
+        if self.find_packed(object).is_some() {
+            let later =
+                Self::list(archive, self.folder.clone(), &self.listed, &self.packed).await?;
+            if later.find_packed(object).is_none() {
+                *self = later;
+                return Ok(false);
+            }
+        }
+        self.chain.0.retain(|other| *other != object);
+        Ok(true)
+    }
+
     /// Returns the request for one of its pieces.
     pub(super) fn request(&self, archive: &Archive, piece: Object) -> Request<Piece> {
         let store = archive.store.clone();
         let folder = self.folder.clone();
-        let get = async move { Piece::get(&store, &folder, piece).await };
+        let packed = self.find_packed(piece).cloned();
+        let get = async move {
+            match packed {
+                Some(packed) => packed.get(&store).await,
+                None => Piece::get(&store, &folder, piece).await,
+            }
+        };
         (piece.bytes, Box::pin(get))
     }
 
@@ -273,8 +313,9 @@ impl Histories {
                     });
                 }
                 Err(Failure::Damaged(object, why)) => {
-                    self.0[number].chain.0.retain(|other| *other != *object);
-                    damage.push(why);
+                    if self.0[number].on_unreadable(batch.archive, *object).await? {
+                        damage.push(why);
+                    }
                 }
                 Err(Failure::Other(error)) => return Err(error),
             }

@@ -19,6 +19,7 @@ pub use self::state::ArchivedState;
 use super::batch::Batch;
 use super::error::list;
 use super::format::inventory::{ClusterFolder, Inventory, clusters};
+use super::format::pack::{Pack, Packs};
 use super::{Archive, ArchiveError, LogReport, Moment, Result, Span};
 use crate::cluster::backup::write_machine;
 use crate::embedded::files::BackupFile;
@@ -69,7 +70,7 @@ impl Archive {
     }
 
     /// Returns the moments to which the logs with this name can be restored, oldest first. It only
-    /// lists the objects. [`Self::verify`] also finds damage.
+    /// lists the objects, and reads the packs. [`Self::verify`] also finds damage.
     ///
     /// # Errors
     /// [`ArchiveError::NotFound`], or [`ArchiveError::Refused`] if the store has several clusters.
@@ -183,12 +184,47 @@ impl Source {
         )))
     }
 
+    /// Reads the packed pieces of the logs with this name, or of all logs.
+    pub(super) async fn packs(&self, archive: &Archive, name: Option<&str>) -> Result<Packs> {
+        let listed = Pack::list(&archive.store, self.cluster, Timestamp::ZERO).await?;
+        let is_wanted = |key| {
+            let log = self.inventory.logs.get(&key);
+            log.is_some_and(|log| name.is_none_or(|name| log.description.name == name))
+        };
+        let mut packs = Packs::default();
+        let needed = Pack::needed(&listed);
+        packs
+            .follow(
+                &archive.store,
+                self.cluster,
+                needed,
+                &is_wanted,
+                ahead::BYTES_MAX,
+            )
+            .await?;
+        Ok(packs)
+    }
+
     /// Lists the objects of all logs with this name.
     pub(super) async fn histories(&self, archive: &Archive, name: &str) -> Result<Histories> {
+        let packs = self.packs(archive, Some(name)).await?;
+        self.histories_with(archive, name, &packs).await
+    }
+
+    /// Does the same with packs that were read before.
+    pub(super) async fn histories_with(
+        &self,
+        archive: &Archive,
+        name: &str,
+        packs: &Packs,
+    ) -> Result<Histories> {
         let mut all = Vec::new();
         for (key, listed) in &self.inventory.logs {
             if listed.description.name == name {
-                all.push(History::list(archive, key.folder(self.cluster), listed).await?);
+                all.push(
+                    History::list(archive, key.folder(self.cluster), listed, packs.of(*key))
+                        .await?,
+                );
             }
         }
         if all.is_empty() {

@@ -8,6 +8,7 @@ use crate::archive::error::list;
 use crate::archive::format::chain::Gap;
 use crate::archive::format::inventory::{Description, Listed};
 use crate::archive::format::name::Object;
+use crate::archive::format::pack::Packed;
 use crate::archive::moment::{before, wall_time};
 use crate::archive::{Archive, LogReport, Moment, Point, Result};
 use crate::runtime::tasks::{boxed, spawn_blocking};
@@ -31,10 +32,20 @@ impl Archive {
             return Err(Source::none());
         }
         let batch = Batch::new(self);
-        let mut jobs: Vec<Job<'_>> = Vec::new();
+        let mut packs = Vec::new();
         for source in &sources {
+            packs.push(boxed(source.packs(self, None)).await?);
+        }
+        let mut jobs: Vec<Job<'_>> = Vec::new();
+        for (source, packs) in sources.iter().zip(&packs) {
             for (key, listed) in &source.inventory.logs {
-                let verified = verify(key.folder(source.cluster), listed, offline, &batch);
+                let verified = verify(
+                    key.folder(source.cluster),
+                    listed,
+                    packs.of(*key),
+                    offline,
+                    &batch,
+                );
                 jobs.push((&listed.description.name, boxed(verified)));
             }
         }
@@ -45,6 +56,7 @@ impl Archive {
 async fn verify(
     folder: Path,
     listed: &Listed,
+    packed: &[Packed],
     offline: &Offline,
     batch: &Batch<'_>,
 ) -> Result<LogReport> {
@@ -52,16 +64,8 @@ async fn verify(
     if listed.description.is_in_memory() {
         return Ok(LogReport::in_memory(name));
     }
-    let mut history = History::list(batch.archive, folder.clone(), listed).await?;
-    let mut report = LogReport::new(name, history.last);
-    if history.may_lack_end() {
-        report = report.with(CUT_SHORT);
-    } else if listed.ended.is_some() {
-        report = report.with("it was dropped or replaced");
-    }
-    if listed.ended.is_none() && listed.archived == Point::default() {
-        report = report.with("no list of logs confirms its end yet");
-    }
+    let mut history = History::list(batch.archive, folder.clone(), listed, packed).await?;
+    let mut report = report_of(&history);
     // Each fault, with the entry before which it lies.
     let mut faults = find_gaps(&history, &mut report.notes);
     let objects: Vec<Object> = history
@@ -81,7 +85,9 @@ async fn verify(
         match replay.run(path, Moment::Latest).await {
             Ok(state) => spawn_blocking(move || drop(state)).await?,
             Err(Failure::Damaged(object, why)) => {
-                history.chain.0.retain(|other| *other != *object);
+                if !history.on_unreadable(batch.archive, *object).await? {
+                    return Box::pin(verify(folder, listed, &history.packed, offline, batch)).await;
+                }
                 faults.push((object.start(), why));
             }
             Err(Failure::Other(error)) => return Err(error),
@@ -89,7 +95,7 @@ async fn verify(
     }
     if !faults.is_empty() {
         // The cluster may have deleted expired objects meanwhile.
-        let later = History::list(batch.archive, folder, listed).await?;
+        let later = History::list(batch.archive, folder, listed, packed).await?;
         let first = later.chain.0.iter().chain(&later.incomplete);
         let first = first.map(Object::start).min().unwrap_or_default();
         // Some expired objects may also have outlived their deletion.
@@ -109,6 +115,21 @@ async fn verify(
     }
     let faults: Vec<_> = faults.into_iter().map(|(_, why)| why).collect();
     Err(Histories(vec![history]).unavailable(list(&faults, ", and ")))
+}
+
+/// Returns the report of a log, with the notes on its end.
+fn report_of(history: &History) -> LogReport {
+    let listed = &history.listed;
+    let mut report = LogReport::new(&listed.description.name, history.last);
+    if history.may_lack_end() {
+        report = report.with(CUT_SHORT);
+    } else if listed.ended.is_some() {
+        report = report.with("it was dropped or replaced");
+    }
+    if listed.ended.is_none() && listed.archived == Point::default() {
+        report = report.with("no list of logs confirms its end yet");
+    }
+    report
 }
 
 /// Returns the places at which objects are missing. Gaps that the uploader has left go to `notes`.

@@ -16,6 +16,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 
 use super::tail::Tail;
+use super::uploader::PACKED_BYTES_MAX;
 use super::{Archiver, UploadRequest};
 use crate::Node;
 use crate::archive::format::Digest;
@@ -70,7 +71,7 @@ struct State {
     /// Objects that were lost, and the time until which the health names them.
     damage: Option<(Instant, String)>,
     /// Error of the last run of each [`Chore`].
-    chores: [Option<String>; 2],
+    chores: [Option<String>; 3],
     gap: Option<(Instant, (Position, Position))>,
 }
 
@@ -115,6 +116,7 @@ impl Look {
 pub(super) enum Chore {
     Base,
     Sweep,
+    Packs,
 }
 
 fn shortened(error: &ArchiveError) -> String {
@@ -152,7 +154,7 @@ impl Lead {
                 failure: None,
                 conflict: None,
                 damage: None,
-                chores: [None, None],
+                chores: [None, None, None],
                 gap: None,
             }),
             news: Notify::new(),
@@ -225,15 +227,23 @@ impl Lead {
         state.is_hastened || state.tail.bytes >= self.piece_bytes
     }
 
+    /// Returns `true` if the next piece must not wait, or is too large for a pack.
+    pub(super) fn needs_own_piece(&self) -> bool {
+        let state = lock(&self.state);
+        self.is_urgent(&state) || state.tail.bytes > 2 * PACKED_BYTES_MAX
+    }
+
     /// Returns the time of the next piece. `None` while all entries are archived.
-    pub(super) fn due(&self, interval: Duration) -> Option<Instant> {
+    ///
+    /// It lies at whole intervals from `origin`, so that the logs of a host can share a pack.
+    pub(super) fn due(&self, origin: Instant, interval: Duration) -> Option<Instant> {
         let state = lock(&self.state);
         let since = state.waiting_since?;
-        Some(if self.is_urgent(&state) {
-            since
-        } else {
-            since + interval
-        })
+        if self.is_urgent(&state) {
+            return Some(since);
+        }
+        let passed = since.duration_since(origin).as_nanos() % interval.as_nanos();
+        Some(since + interval.saturating_sub(Duration::from_nanos(passed as u64)))
     }
 
     pub(super) fn has_ended(&self) -> bool {

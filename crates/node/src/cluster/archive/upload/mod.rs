@@ -6,17 +6,21 @@
 //! | `tail.rs` | keeps the entries that wait for their upload |
 //! | `takeover.rs` | finds the place at which a new leader goes on |
 //! | `uploader.rs` | uploads pieces and bases when they are due |
+//! | `packer.rs` | puts the new entries of all logs into one pack |
+//! | `unpack.rs` | makes own pieces from the packs that a crash has left |
 //! | `retention.rs` | deletes what no moment in the window needs |
 //! | `registrar.rs` | keeps the inventory, on the leader of the catalog |
 //! | `unfinished.rs` | deletes the temporary files of a crash in a directory |
 //! | `witness.rs` | compares this host's store and clock with those of the others |
 
 mod lead;
+mod packer;
 mod registrar;
 mod retention;
 mod tail;
 mod takeover;
 mod unfinished;
+mod unpack;
 mod uploader;
 mod witness;
 
@@ -33,9 +37,12 @@ use tokio::time::{sleep, timeout};
 use tracing::Instrument;
 
 use self::lead::Lead;
+use self::packer::Packer;
+use self::unpack::Seen;
 use self::witness::Witnessed;
 use super::Archive;
 use super::format::OBJECT_BYTES;
+use super::format::store::WITH_PACKS;
 use super::format::uplink::Uplink;
 use super::moment::{before, wall_time};
 use crate::cluster::machine::AnyMachine;
@@ -74,6 +81,9 @@ pub(in crate::cluster) struct Archiver {
     memory: Arc<Semaphore>,
     requests: Semaphore,
     uplink: Arc<Uplink>,
+    packer: Packer,
+    /// `None` while no leader has needed them for a while.
+    seen: tokio::sync::Mutex<Option<Seen>>,
     bases: Arc<Semaphore>,
     /// Only one log at a time lists all its objects.
     retention: Semaphore,
@@ -99,6 +109,8 @@ impl Archiver {
             memory: Semaphore::new(((budget / 16) as usize).min(Semaphore::MAX_PERMITS)).into(),
             requests: Semaphore::new(REQUESTS_MAX),
             uplink: Uplink::new().into(),
+            packer: Packer::new(((budget / 16) as usize).min(Semaphore::MAX_PERMITS)),
+            seen: tokio::sync::Mutex::default(),
             bases: Semaphore::new(BASES_MAX).into(),
             retention: Semaphore::new(1),
             stop: watch::Sender::new(false),
@@ -256,7 +268,7 @@ fn announce(config: &mut ClusterConfig) {
     let keep = config.archive.as_ref().map(|archive| archive.window);
     config.settings.archive = Some(ArchiveSettings {
         keep: keep.unwrap_or_default(),
-        format: 1,
+        format: WITH_PACKS,
     });
 }
 

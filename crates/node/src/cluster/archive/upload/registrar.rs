@@ -11,12 +11,13 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::lead::{Chore, Lead};
-use super::{Archiver, retention, unfinished};
+use super::unpack::Marks;
+use super::{Archiver, packer, retention, unfinished};
 use crate::ClusterError;
 use crate::archive::format::inventory::{
     ClusterFolder, Description, Inventory, Key, Listed, folder_of,
 };
-use crate::archive::format::store::Store;
+use crate::archive::format::store::{Store, WITH_PACKS};
 use crate::archive::moment::{before, wall_time};
 use crate::archive::{Archive, ArchiveError, Point, Result};
 
@@ -39,6 +40,8 @@ struct Registrar {
     cleanup: JoinSet<(Garbage, Result<()>)>,
     /// `true` once a clone was seen. Its lists and deletions would race with those of this one.
     has_clone: bool,
+    /// Stays `true` even if the inventory gets lost.
+    has_packs: bool,
 }
 
 /// The folder of the cluster, as the registrar has read and written it.
@@ -80,6 +83,7 @@ pub(super) async fn run(archiver: Arc<Archiver>, lead: Arc<Lead>) {
             known: None,
             cleanup: JoinSet::new(),
             has_clone: false,
+            has_packs: false,
         };
         while !registrar.has_clone {
             lead.on_work();
@@ -95,6 +99,19 @@ pub(super) async fn run(archiver: Arc<Archiver>, lead: Arc<Lead>) {
         biased;
         () = lead.ended() => {}
         None::<()> = work => {}
+        None = retire_packs(&archiver, &lead) => {}
+    }
+}
+
+/// Sees to the packs that their hosts have left. Returns when the host has ended.
+async fn retire_packs(archiver: &Archiver, lead: &Lead) -> Option<()> {
+    let mut marks = Marks::default();
+    loop {
+        sleep(packer::period(&archiver.archive) / 4).await;
+        if let Some(cluster) = archiver.ask(Keeper::cluster).await? {
+            let retired = archiver.retire_packs(cluster, &mut marks).await;
+            lead.on_chore(Chore::Packs, "catalog", retired);
+        }
     }
 }
 
@@ -153,6 +170,9 @@ impl Registrar {
                 listed.idle_until = before(now.min(wall_time()), archived.behind + REPORT_AGE_MAX);
             }
         }
+        let all_know = |keeper: &Keeper| keeper.hosts_know_archive_format(WITH_PACKS, true);
+        known.inventory.has_packs |= self.has_packs || archiver.ask(all_know).await == Some(true);
+        self.has_packs = known.inventory.has_packs;
         // First, because a full store takes only deletes.
         self.clean_up(&mut known, archiver.oldest_kept(now).await);
         known.write_news().await?;
@@ -254,7 +274,9 @@ impl Known {
         }
         let Inventory { logs, in_force, .. } = &self.inventory;
         let is_same = |stored: &Inventory| {
-            stored.logs.iter().map(facts).eq(logs.iter().map(facts)) && stored.in_force == *in_force
+            stored.logs.iter().map(facts).eq(logs.iter().map(facts))
+                && stored.in_force == *in_force
+                && stored.has_packs == self.inventory.has_packs
         };
         if !self.stored.as_ref().is_some_and(is_same) || self.written_at.elapsed() >= WRITE_EVERY {
             self.written_at = Instant::now();

@@ -1,5 +1,6 @@
 //! The beginning of a series: the last object that fits the leader's log.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorate_core::{Durability, EntryStamp, Epoch, Position, Timestamp};
@@ -9,6 +10,7 @@ use super::lead::Look;
 use super::uploader::{Cursor, Uploader};
 use crate::archive::format::chain::Chain;
 use crate::archive::format::name::{Object, Series};
+use crate::archive::format::pack::Packed;
 use crate::archive::moment::before;
 use crate::archive::{ArchiveError, Point, Result};
 
@@ -102,14 +104,21 @@ impl Uploader {
         };
         let look = self.lead.look().await?;
         let since = age_max.map_or(Timestamp::ZERO, |age| before(look.last.time, age));
+        let packed = self.archiver.packed(self.cluster, self.key).await?;
         let turn = self.archiver.requests.acquire().await;
-        let listed = self
+        let mut own = self
             .archiver
             .archive
             .store
             .objects(&self.folder, since)
             .await?;
         drop(turn);
+        let mut packed = Packed::behind(&packed, &own);
+        let listed: Vec<_> = own
+            .iter()
+            .copied()
+            .chain(packed.iter().map(|packed| packed.object))
+            .collect();
         if listed
             .iter()
             .any(|object| object.series.id.epoch > self.lead.epoch)
@@ -124,28 +133,14 @@ impl Uploader {
             self.lead.look().await?;
             return Err(self.lead.on_conflict(AHEAD));
         }
-        let mut chain = Chain::of(&listed);
-        // Also if the objects before it are missing.
-        if let Some(last) = chain.0.iter().max_by_key(|object| object.last) {
-            self.check(last, &look).await?;
-        }
-        chain.remove_incomplete(&listed);
-        let mut kept: Vec<Object> = chain
-            .stretches()
-            .iter()
-            .flat_map(|stretch| stretch.objects)
-            .copied()
-            .collect();
-        let mut is_seamless = false;
-        while let Some(last) = kept.last() {
-            let matched = self.check(last, &look).await?;
-            is_seamless = matched == Match::Same;
-            // What was not compared has to end before the next base, or pieces could follow it.
-            if is_seamless || (matched == Match::Unknown && last.last.position < look.last.position)
-            {
-                break;
-            }
-            kept.pop();
+        let (mut kept, mut is_seamless) = self.fitting(&listed, &look).await?;
+        packed.retain(|packed| kept.contains(&packed.object));
+        if !packed.is_empty() {
+            // A link must end at an own object. The former leader may still cover its packs with a
+            // longer piece, which the link would cut off.
+            let _turn = self.archiver.requests.acquire().await;
+            own.extend(self.archiver.unpack(&self.folder, &packed).await?);
+            (kept, is_seamless) = self.fitting(&own, &look).await?;
         }
         let series = Series::new(
             self.lead.epoch,
@@ -155,10 +150,38 @@ impl Uploader {
         );
         let cursor = cursor_behind(&kept, series);
         Ok(Found {
-            is_at_end: chain.last() == Some(cursor.end()),
+            is_at_end: Chain::of(&listed).last() == Some(cursor.end()),
             cursor,
             is_seamless,
         })
+    }
+
+    /// Returns the objects that fit the log, and `true` if pieces can follow them without a base.
+    async fn fitting(&self, listed: &[Object], look: &Look) -> Result<(Vec<Object>, bool)> {
+        let mut chain = Chain::of(listed);
+        // Also if the objects before it are missing.
+        if let Some(last) = chain.0.iter().max_by_key(|object| object.last) {
+            self.check(last, look).await?;
+        }
+        chain.remove_incomplete(listed);
+        let mut kept: Vec<Object> = chain
+            .stretches()
+            .iter()
+            .flat_map(|stretch| stretch.objects)
+            .copied()
+            .collect();
+        let mut is_seamless = false;
+        while let Some(last) = kept.last() {
+            let matched = self.check(last, look).await?;
+            is_seamless = matched == Match::Same;
+            // What was not compared has to end before the next base, or pieces could follow it.
+            if is_seamless || (matched == Match::Unknown && last.last.position < look.last.position)
+            {
+                break;
+            }
+            kept.pop();
+        }
+        Ok((kept, is_seamless))
     }
 
     fn loses_no_write(&self) -> bool {
@@ -217,6 +240,8 @@ fn cursor_behind(kept: &[Object], series: Series) -> Cursor {
         series,
         last: kept.last().copied(),
         base: kept.iter().rfind(|object| !object.is_piece()).copied(),
+        packed: VecDeque::new(),
+        checked: None,
         bytes: pieces.map(|object| object.bytes).sum(),
     }
 }

@@ -4,17 +4,24 @@
 //! different stores, one misses an upload, even if a single host leads all logs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use object_store::path::Path;
-use quorate_cluster::{Keeper, LogId};
+use quorate_cluster::{Keeper, LogId, Trouble};
 use quorate_core::{NodeId, ReadLevel, Timestamp};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Archiver;
-use crate::archive::Point;
-use crate::archive::format::inventory::Key;
-use crate::cluster::view::READ_TIMEOUT;
+use crate::archive::format::inventory::{ClusterFolder, Key};
+use crate::archive::format::pack::{Pack, Packs};
+use crate::archive::format::store::{Store, WITH_PACKS};
+use crate::archive::{Point, Result};
+use crate::cluster::view::{READ_TIMEOUT, RETRY_AFTER};
 use crate::runtime::lock;
+
+/// Longest time between two looks at whether packs are allowed.
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// Time for which a host keeps what its new leaders have read of the packs.
+const SEEN_KEPT_FOR: Duration = Duration::from_secs(60);
 
 /// Results of the comparisons.
 #[derive(Default)]
@@ -29,8 +36,8 @@ pub(super) struct Witnessed {
 #[derive(Clone, PartialEq, Eq)]
 struct Claim {
     host: NodeId,
-    log: LogId,
-    folder: Path,
+    cluster: u64,
+    key: Key,
     archived: Point,
 }
 
@@ -41,6 +48,7 @@ pub(super) async fn run(archiver: Arc<Archiver>) {
         biased;
         () = has_ended => {}
         () = follow_time(&archiver) => {}
+        None = allow_packs(&archiver) => {}
         None = check_store(&archiver) => {}
     }
 }
@@ -60,6 +68,40 @@ async fn follow_time(archiver: &Archiver) {
         }
         drop(log);
         sleep(archiver.check_period()).await;
+    }
+}
+
+/// Tells the packer whether it may write. Returns when the host has ended.
+async fn allow_packs(archiver: &Archiver) -> Option<()> {
+    let is_fit = |keeper: &Keeper| {
+        let health = keeper.view();
+        // Only own pieces find out whether a clone hides them.
+        let has_conflict = health.findings.iter().any(|finding| {
+            finding.about.log() == Some(LogId::CATALOG)
+                && matches!(finding.trouble(), Some(Trouble::ArchiveConflict(_)))
+        });
+        let is_fit = !has_conflict && keeper.hosts_know_archive_format(WITH_PACKS, false);
+        keeper.cluster().filter(|_| is_fit)
+    };
+    loop {
+        sleep(archiver.archive.interval.clamp(RETRY_AFTER, LOOK_EVERY)).await;
+        match archiver.ask(is_fit).await? {
+            None => archiver.packer.set_allowed(false),
+            Some(cluster) if !archiver.packer.is_allowed() => {
+                let read = async {
+                    ClusterFolder::list(&archiver.archive.store, cluster)
+                        .await?
+                        .read()
+                        .await
+                };
+                let has_packs = read.await.is_ok_and(|inventory| inventory.has_packs);
+                archiver.packer.set_allowed(has_packs);
+            }
+            Some(_) => {}
+        }
+        if let Ok(mut seen) = archiver.seen.try_lock() {
+            seen.take_if(|seen| seen.listed_at.elapsed() > SEEN_KEPT_FOR);
+        }
     }
 }
 
@@ -87,15 +129,10 @@ async fn check_store(archiver: &Archiver) -> Option<()> {
         else {
             continue;
         };
-        let store = &archiver.archive.store;
         // The uploads of this host report a store that fails.
-        let Ok(objects) = store.objects(&claim.folder, claim.archived.time).await else {
+        let Ok(is_there) = claim.is_in(&archiver.archive.store).await else {
             continue;
         };
-        let position = claim.archived.position;
-        let is_there = objects
-            .iter()
-            .any(|object| object.last.position >= position);
         lock(&archiver.witnessed).conflict = (is_repeated && !is_there).then(|| {
             let host = claim.host;
             format!("its store lacks the uploads of host {host}. All hosts need the same store")
@@ -120,15 +157,33 @@ impl Claim {
         let key = Key::of(log, keeper.catalog().logs.get(&log)?)?;
         Some(Self {
             host,
-            log,
-            folder: key.folder(keeper.cluster()?),
+            cluster: keeper.cluster()?,
+            key,
             archived: Point::new(archived.position, archived.time),
         })
     }
 
+    async fn is_in(&self, store: &Store) -> Result<bool> {
+        let Point { position, time } = self.archived;
+        let mut packs = Packs::default();
+        let listed = Pack::list(store, self.cluster, time).await?;
+        packs
+            .follow(store, self.cluster, listed, &|key| key == self.key, 0)
+            .await?;
+        if packs
+            .of(self.key)
+            .iter()
+            .any(|packed| packed.object.last.position >= position)
+        {
+            return Ok(true);
+        }
+        let own = store.objects(&self.key.folder(self.cluster), time).await?;
+        Ok(own.iter().any(|object| object.last.position >= position))
+    }
+
     /// Returns `true` if the leader of its log still calls that entry archived.
     fn stands(&self, keeper: &Keeper) -> bool {
-        let present = keeper.archived(self.log).unwrap_or_default();
+        let present = keeper.archived(self.key.log).unwrap_or_default();
         present.position >= self.archived.position
     }
 }
