@@ -45,6 +45,12 @@ pub(crate) mod json {
         }
     }
 
+    impl<T: Serialize> From<&Json<T>> for Value {
+        fn from(json: &Json<T>) -> Self {
+            Json(&json.0).into()
+        }
+    }
+
     impl<'de, T: DeserializeOwned> Deserialize<'de> for Json<T> {
         fn deserialize<D: Deserializer<'de>>(column: D) -> Result<Self, D::Error> {
             column

@@ -99,6 +99,10 @@ pub(crate) const MALFORMED_SCHEMA: &str = "malformed database schema";
 /// SQLite has one code for this, for a database at its largest size, and for a full disk.
 pub(crate) const USED_UP: &str =
     "a table with `AUTOINCREMENT` has used up its row ids: lower its `seq` in `sqlite_sequence`";
+/// SQLite's message for a value or a row above the limit.
+pub(crate) const TOO_BIG: &str = "string or blob too big";
+/// Length of a message, in bytes. It may quote a value, and a session stores it.
+const MESSAGE_BYTES_MAX: usize = 4096;
 /// Start of the place that a message names at its end.
 const PLACE: &str = " (in ";
 
@@ -159,6 +163,16 @@ impl SqlError {
         }
     }
 
+    pub(crate) fn shortened(mut self) -> Self {
+        if let Self::Constraint(text) | Self::Invalid(text) = &mut self
+            && text.len() > MESSAGE_BYTES_MAX
+        {
+            let end = (0..=MESSAGE_BYTES_MAX).rfind(|end| text.is_char_boundary(*end));
+            *text = format!("{}…", &text[..end.unwrap_or_default()]);
+        }
+        self
+    }
+
     /// Adds the place at which it has happened to the message.
     pub(crate) fn within(mut self, place: &str) -> Self {
         if let Self::Constraint(text)
@@ -186,7 +200,7 @@ impl SqlError {
         match code.extended_code & 0xff {
             ffi::SQLITE_CONSTRAINT => Self::Constraint(text),
             ffi::SQLITE_TOOBIG => Self::Limit(text),
-            ffi::SQLITE_NOMEM if memory::is_limit() => Self::Limit("string or blob too big".into()),
+            ffi::SQLITE_NOMEM if memory::is_limit() => Self::Limit(TOO_BIG.into()),
             ffi::SQLITE_FULL if !HAS_FAILED_WRITE.get() => Self::Limit(USED_UP.into()),
             // A statement can cause this, for example by deleting text that FTS5 has not indexed.
             _ if code.extended_code == ffi::SQLITE_CORRUPT_VTAB => Self::Invalid(format!(

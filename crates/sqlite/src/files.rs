@@ -154,7 +154,13 @@ fn adopt(
 fn check(writer: &Writer) -> Result<(), Box<dyn Error + Send + Sync>> {
     let database = &writer.connection.raw;
     let verdict: String = database.query_row("PRAGMA integrity_check(1)", [], |row| row.get(0))?;
-    if verdict != "ok" {
+    if verdict.contains(" index ") {
+        return Err(format!(
+            "the database is damaged, or has an index on a mathematical function, whose last \
+             digit may differ here. Drop that index, and create it after the import: {verdict}"
+        )
+        .into());
+    } else if verdict != "ok" {
         return Err(format!("the database is damaged: {verdict}").into());
     }
     writer.check_foreign_keys()?;

@@ -21,12 +21,14 @@ const TABLES: &str = "SELECT name FROM sqlite_schema WHERE type = 'table'";
 
 /// Pragmas that the third rules also skip. They tune one connection or the layout of its file, or
 /// give only a result, which a migration drops.
-const IDLE_PRAGMAS: [&str; 22] = [
+const IDLE_PRAGMAS: [&str; 26] = [
     "analysis_limit",
     "auto_vacuum",
+    "automatic_index",
     "busy_timeout",
     "cache_size",
     "cache_spill",
+    "cell_size_check",
     "checkpoint_fullfsync",
     "default_cache_size",
     "encoding",
@@ -35,6 +37,7 @@ const IDLE_PRAGMAS: [&str; 22] = [
     "integrity_check",
     "journal_mode",
     "journal_size_limit",
+    "legacy_file_format",
     "locking_mode",
     "mmap_size",
     "page_size",
@@ -42,11 +45,15 @@ const IDLE_PRAGMAS: [&str; 22] = [
     "synchronous",
     "temp_store",
     "threads",
+    "trusted_schema",
     "wal_autocheckpoint",
     "wal_checkpoint",
 ];
-/// Start of each output of `.dump`.
-const DUMP_HEAD: &str = "PRAGMA foreign_keys=OFF; BEGIN TRANSACTION;";
+/// Start of each output of `.dump`, and of other tools such as Python's `iterdump`.
+const DUMP_HEADS: [&str; 2] = [
+    "PRAGMA foreign_keys=OFF; BEGIN TRANSACTION;",
+    "BEGIN TRANSACTION;",
+];
 
 /// The checks that a migration has to pass.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -208,7 +215,8 @@ impl Writer {
         let in_migration = |error: SqlError| error.within(&format!("migration {number}"));
         rules::check_text(script).map_err(in_migration)?;
         let has_third_rules = self.state.rules >= Rules::Third;
-        if checks == Checks::Strict || (has_third_rules && starts_like(script, DUMP_HEAD)) {
+        let is_dump = DUMP_HEADS.iter().any(|head| starts_like(script, head));
+        if checks == Checks::Strict || (has_third_rules && is_dump) {
             check_is_whole(script).map_err(in_migration)?;
         }
         self.reconnect()?;

@@ -2,7 +2,9 @@
 //!
 //! [`failing_writes`] decides the results of stored migrations, so its lines must never change.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+use rusqlite::config::DbConfig;
 
 use crate::connection::{Connection, VALUE_BYTES_MAX};
 use crate::digest::quoted;
@@ -10,6 +12,9 @@ use crate::guard::Phase;
 use crate::schema::{DATE_FUNCTIONS, Schema};
 use crate::tokens::{arguments_of, tokens};
 use crate::{SqlError, rules, virtual_tables};
+
+/// SQL of each view, and an empty text for each table, by their names in lower case.
+type Queries = BTreeMap<String, String>;
 
 /// Returns a line for each table, view or trigger of an imported file that could not be used.
 pub(crate) fn findings(connection: &Connection) -> Result<Vec<String>, SqlError> {
@@ -37,12 +42,28 @@ pub(crate) fn failing_writes(connection: &Connection) -> Result<Vec<String>, Sql
     const WRITTEN: &str = "SELECT type, name, sql FROM main.sqlite_schema \
         WHERE name NOT GLOB 'sqlite_*' AND (type != 'view' OR name COLLATE NOCASE IN \
         (SELECT tbl_name FROM main.sqlite_schema WHERE type = 'trigger'))";
-    check_objects(connection, WRITTEN)
+    // A migration runs without foreign keys, and their pragma has no effect in a transaction.
+    let enforce_keys = |is_on| {
+        let keys = DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY;
+        let outcome = connection.raw.set_db_config(keys, is_on);
+        outcome.map_err(SqlError::of)
+    };
+    enforce_keys(true)?;
+    let findings = check_objects(connection, WRITTEN);
+    enforce_keys(false)?;
+    findings
 }
 
 /// Checks the objects whose type, name and SQL this query gives.
 fn check_objects(connection: &Connection, query: &str) -> Result<Vec<String>, SqlError> {
+    const QUERIES: &str = "SELECT lower(name), iif(type = 'view', sql, '') \
+        FROM main.sqlite_schema WHERE type IN ('table', 'view')";
     let schema = Schema::read(connection)?;
+    let queries = connection
+        .texts(QUERIES)?
+        .into_iter()
+        .map(Into::into)
+        .collect();
     let mut findings = Vec::new();
     for [kind, name, sql] in connection.texts(query)? {
         let module = schema
@@ -50,16 +71,15 @@ fn check_objects(connection: &Connection, query: &str) -> Result<Vec<String>, Sq
             .iter()
             .find(|table| table.name == name);
         let outcome = match (kind.as_str(), module) {
-            ("table", Some(table)) => {
-                rules::check_module(&table.module).and_then(|()| compile_writes(connection, &name))
-            }
+            ("table", Some(table)) => rules::check_module(&table.module)
+                .and_then(|()| compile_writes(connection, &name, &queries)),
             ("table", None) => {
                 // With its list of columns, a table of the name `time` would look like a call.
                 let columns = tokens(&sql).find(|token| token.is("("));
                 check_calls(&sql[columns.map_or(0, |token| token.start)..])
-                    .and_then(|()| compile_writes(connection, &name))
+                    .and_then(|()| compile_writes(connection, &name, &queries))
             }
-            ("view", _) => compile_writes(connection, &name),
+            ("view", _) => compile_writes(connection, &name, &queries),
             _ => check_calls(&sql),
         };
         match outcome {
@@ -119,7 +139,7 @@ fn check_calls(sql: &str) -> Result<(), SqlError> {
 }
 
 /// Compiles each kind of write to a table, and so its defaults, indexes and triggers.
-fn compile_writes(connection: &Connection, table: &str) -> Result<(), SqlError> {
+fn compile_writes(connection: &Connection, table: &str, queries: &Queries) -> Result<(), SqlError> {
     let name = quoted(table);
     // A migration may have a temporary table of the same name.
     let table = format!("main.{name}");
@@ -133,34 +153,37 @@ fn compile_writes(connection: &Connection, table: &str) -> Result<(), SqlError> 
     for write in [
         format!("INSERT INTO {table} DEFAULT VALUES"),
         format!("UPDATE {table} SET {}", assignments.join(", ")),
+        format!("UPDATE {table} SET rowid = ?"),
         format!("DELETE FROM {table}"),
     ] {
         connection.guard.notes().read_tables = Some(BTreeSet::new());
         let outcome = connection.guarded(Phase::Compiling, || compile(&write));
         let read_tables = connection.guard.notes().read_tables.take();
-        check_pragmas(connection, read_tables.unwrap_or_default())?;
+        for table in read_tables.unwrap_or_default() {
+            check_read(&table, queries)?;
+        }
         match outcome {
             // Nobody writes to these.
             Err(SqlError::Invalid(why))
                 if why.ends_with("because it is a view")
-                    || why.ends_with("may not be modified") => {}
+                    || why.ends_with("may not be modified")
+                    || (why == "no such column: rowid" && write.ends_with("rowid = ?")) => {}
             outcome => outcome?,
         }
     }
     Ok(())
 }
 
-/// Checks for pragmas among the tables that a write reads. They are refused only when they run.
-fn check_pragmas(connection: &Connection, tables: BTreeSet<String>) -> Result<(), SqlError> {
-    for table in tables {
-        if let Some(pragma) = table.strip_prefix("pragma_") {
-            let names = connection.texts("SELECT lower(name) FROM main.sqlite_schema")?;
-            if !names.iter().any(|[name]| *name == table) {
-                rules::check_pragma(pragma, None, false)?;
-            }
+/// Checks a table that a write reads. A pragma, or a call in a view, is refused only when it runs.
+fn check_read(table: &str, queries: &Queries) -> Result<(), SqlError> {
+    match (queries.get(table), table.strip_prefix("pragma_")) {
+        (Some(sql), _) => {
+            let query = tokens(sql).find(|token| token.is("as"));
+            query.map_or(Ok(()), |query| check_calls(&sql[query.start..]))
         }
+        (None, Some(pragma)) => rules::check_pragma(pragma, None, false),
+        (None, None) => Ok(()),
     }
-    Ok(())
 }
 
 /// Returns the columns, each as `table.column`, whose first rows have a time with a `T`

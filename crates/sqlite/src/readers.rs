@@ -9,6 +9,7 @@ use crate::connection::{Connection, Room};
 use crate::guard::{Budget, QUERY_TIME_MAX, lock};
 use crate::rules::Rules;
 use crate::stack::Stack;
+use crate::tokens::mentions;
 use crate::vfs::Vfs;
 use crate::{Output, SqlError, Statement, math, rules};
 
@@ -124,6 +125,10 @@ impl View {
             .raw
             .set_db_config(stable_plans, query.needs_plan_of_write())
             .map_err(SqlError::of)?;
+        if mentions(&query.sql, "integrity_check") || mentions(&query.sql, "quick_check") {
+            // FTS5 would check its index against what it has cached in an earlier transaction.
+            connection.own("PRAGMA writable_schema = RESET")?;
+        }
         let output = connection.compile(query, |compiled| {
             if !compiled.readonly() && compiled.is_explain() == 0 {
                 return Err(rules::refused("a query cannot write: use `execute`"));

@@ -21,17 +21,21 @@ impl Parts {
     fn of(value: &Value) -> Option<Self> {
         /// Start of 1970, as a Julian day.
         const UNIX_EPOCH: f64 = 2_440_587.5;
-        /// SQLite's modifier `'auto'` takes these for Julian days, and other numbers for seconds.
-        const JULIAN_DAYS: std::ops::Range<f64> = 0.0..5_373_484.5;
-        match *value {
-            Value::Text(ref text) => Self::of_text(text),
-            Value::Integer(seconds) => Self::of_unix_millis(seconds.checked_mul(1000)?),
-            Value::Real(days) if JULIAN_DAYS.contains(&days) => {
-                Self::of_unix_millis(((days - UNIX_EPOCH) * 86_400_000.0).round() as i64)
-            }
-            Value::Real(seconds) => Self::of_unix_millis((seconds * 1000.0).round() as i64),
-            _ => None,
-        }
+        /// The years 0 to 9999. SQLite's modifier `'auto'` takes these for Julian days, too.
+        const JULIAN_DAYS: std::ops::Range<f64> = 1_721_059.5..5_373_484.5;
+        let number = match *value {
+            Value::Text(ref text) => return Self::of_text(text),
+            // A column that is declared as `DATETIME` stores the Julian day of a noon like this.
+            Value::Integer(integer) => integer as f64,
+            Value::Real(real) => real,
+            _ => return None,
+        };
+        let millis = if JULIAN_DAYS.contains(&number) {
+            (number - UNIX_EPOCH) * 86_400_000.0
+        } else {
+            number * 1000.0
+        };
+        Self::of_unix_millis(millis.round() as i64)
     }
 
     /// Takes the years 0 to 9999, as SQLite does. So milliseconds do not pass for seconds.

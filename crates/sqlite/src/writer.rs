@@ -18,7 +18,7 @@ use rusqlite::{Batch, OptionalExtension};
 
 use crate::connection::{Connection, Room, VALUE_BYTES_MAX};
 use crate::digest::{Changes, quoted};
-use crate::error::{MALFORMED, MALFORMED_SCHEMA, clear_system_error};
+use crate::error::{MALFORMED, MALFORMED_SCHEMA, TOO_BIG, clear_system_error};
 use crate::functions::{self, Sources};
 use crate::guard::{Budget, Phase, WalLimit, lock, too_much_work};
 use crate::migration::Checks;
@@ -445,13 +445,21 @@ impl Writer {
             raw.set_limit(Limit::SQLITE_LIMIT_LENGTH, bytes)
                 .map_err(SqlError::of)
         };
-        if self.connection.guard.notes().is_recursive {
+        let is_recursive = self.connection.guard.notes().is_recursive;
+        if is_recursive {
             limit_values(RECURSIVE_BYTES_MAX)?;
         }
         let before = raw.total_changes();
         let outcome = self.connection.run(compiled, params, room);
         limit_values(VALUE_BYTES_MAX)?;
-        let mut output = outcome?;
+        let mut output = outcome.map_err(|error| match error {
+            _ if self.state.rules < Rules::Third => error,
+            SqlError::Limit(why) if is_recursive && why == TOO_BIG => SqlError::Limit(format!(
+                "{why}: in a write with a recursive `WITH`, a value or a row may have {} KiB",
+                RECURSIVE_BYTES_MAX >> 10
+            )),
+            error => error.shortened(),
+        })?;
         rules::check_columns(&output.columns)?;
         // `changes` keeps the count of an earlier statement if this one is of another kind.
         let all_changes = raw.total_changes() - before;

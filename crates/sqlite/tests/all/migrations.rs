@@ -376,12 +376,30 @@ async fn a_migration_cannot_make_writes_to_a_database_in_use_fail() {
         (&trigger("SELECT total_changes()"), "total_changes"),
         (&trigger("DELETE FROM missing"), "no such table"),
         ("BEGIN; CREATE TABLE u (a)", "cut off"),
+        ("CREATE TABLE u (a REFERENCES missing)", "no such table"),
+        ("CREATE TABLE u (a REFERENCES t (a))", "key mismatch"),
+        (
+            "CREATE TRIGGER g UPDATE OF rowid ON t BEGIN DELETE FROM missing; END",
+            "no such table",
+        ),
+        (
+            "CREATE VIEW v AS SELECT time('now', 'localtime') AS a;
+             CREATE TRIGGER g INSERT ON t BEGIN UPDATE t SET a = (SELECT a FROM v); END",
+            "time zone",
+        ),
+        (
+            "CREATE VIRTUAL TABLE f USING fts5(a);
+             CREATE TRIGGER g INSERT ON t BEGIN
+                 INSERT INTO t SELECT a FROM f('a') ORDER BY rank LIMIT 1;
+             END",
+            "`rank`",
+        ),
     ] {
         let error = database.migrate(&[first, script]).await.unwrap_err();
         assert!(error.to_string().contains(reason), "{error}");
     }
     let usable = "CREATE VIRTUAL TABLE f USING fts5(a); CREATE TEMP VIEW t AS SELECT 1;
-        CREATE TABLE time (zone DEFAULT 'utc');
+        CREATE TABLE time (zone PRIMARY KEY DEFAULT 'utc') WITHOUT ROWID;
         CREATE VIEW best AS SELECT rank FROM f('a'); CREATE VIEW sizes AS SELECT * FROM dbstat;
         CREATE TRIGGER main.g AFTER INSERT ON main.t BEGIN INSERT INTO f VALUES (new.a); END";
     database

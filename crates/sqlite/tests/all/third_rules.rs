@@ -62,7 +62,33 @@ fn a_dump_that_is_cut_off_is_refused() {
         let error = copies.migrate(2, &dump[..end]).unwrap_err();
         assert!(error.to_string().contains("cut off"), "{error}");
     }
+    let of_python = "BEGIN TRANSACTION;\nCREATE TABLE u (a);\n";
+    copies.migrate(2, of_python).unwrap_err();
     copies.migrate(2, dump).unwrap();
+}
+
+#[test]
+fn an_error_is_short_and_names_its_limit() {
+    let mut copies = Copies::switched(
+        "CREATE TABLE t (a); CREATE TRIGGER g INSERT ON t BEGIN SELECT raise(ABORT, new.a); END",
+    );
+    let long = copies.execute("INSERT INTO t VALUES (hex(zeroblob(1000000)))");
+    assert_eq!(long.unwrap_err().to_string(), "0".repeat(4096) + "…");
+    let recursive =
+        "WITH RECURSIVE n(a) AS (SELECT 'a' UNION SELECT a || a FROM n) SELECT * FROM n";
+    let error = copies.execute(recursive).unwrap_err();
+    assert!(error.to_string().contains("64 KiB"), "{error}");
+}
+
+#[tokio::test]
+async fn a_connection_that_has_read_a_full_text_index_finds_it_sound_after_a_write() {
+    let mut copies =
+        Copies::switched("CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES ('a b')");
+    for write in ["DELETE FROM f", "INSERT INTO f VALUES ('z')"] {
+        copies.query("SELECT * FROM f('a')").unwrap();
+        copies.execute(write).unwrap();
+        assert_eq!(copies.rows::<String>("PRAGMA integrity_check"), ["ok"]);
+    }
 }
 
 /// All later versions must read these, and get the same results.

@@ -173,6 +173,22 @@ async fn times_are_read_as_sqlite_and_sqlx_write_them() {
     }
 }
 
+#[tokio::test]
+async fn the_julian_day_of_a_noon_is_read_although_it_is_stored_as_an_integer() {
+    let mut copies = Copies::switched("CREATE TABLE t (a DATETIME)");
+    let insert = "INSERT INTO t VALUES (julianday('2001-09-09 12:00')), (1000036800), (0)";
+    copies.execute(insert).unwrap();
+    assert_eq!(
+        copies.rows::<String>("SELECT DISTINCT typeof(a) FROM t"),
+        ["integer"]
+    );
+    let times = [1_000_036_800, 1_000_036_800, 0].map(|at| DateTime::from_timestamp(at, 0));
+    assert_eq!(
+        copies.rows::<Option<DateTime<Utc>>>("SELECT a FROM t"),
+        times
+    );
+}
+
 #[test]
 fn what_is_no_time_is_an_error() {
     let copies = &Copies::switched("");
