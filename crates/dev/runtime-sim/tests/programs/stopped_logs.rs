@@ -132,7 +132,7 @@ fn stop_and_skip(world: &mut Simulation, policy: &'static str, bug: Bug) {
     send(world, BAD);
     until_calm(world);
     add(world, "b", 3);
-    assert!(world.elapsed() - began < SECOND * 60 && hits() <= 3 * 4);
+    assert!(world.elapsed() < began + SECOND * 60 && hits() <= 3 * 4);
 
     let told = health(world);
     assert!(told.log("b").unwrap().serves && !told.log("a").unwrap().serves);
@@ -178,7 +178,7 @@ fn a_command_that_ends_the_process_stops_only_its_log_until_it_is_skipped() {
 )]
 fn a_command_that_panics_is_skipped() {
     simulate([0], |world| {
-        stop_and_skip(world, "primary-backup", Bug::Panics)
+        stop_and_skip(world, "primary-backup", Bug::Panics);
     });
 }
 
@@ -317,7 +317,9 @@ fn a_log_that_is_being_replaced_acknowledges_no_write_even_after_a_mend_and_rest
         begin(world, "raft");
         // A larger state takes longer to copy.
         let many: Vec<u64> = (1 << 60..).take(200).collect();
-        many.iter().for_each(|number| add(world, "a", *number));
+        for number in &many {
+            add(world, "a", *number);
+        }
         set_bugs(&[(BAD, Bug::Panics)]);
         send(world, BAD);
         until_calm(world);
@@ -355,7 +357,7 @@ fn a_log_that_is_being_replaced_acknowledges_no_write_even_after_a_mend_and_rest
             }
         }
         assert!(
-            world.elapsed() - began > SECOND * 8,
+            world.elapsed() > began + SECOND * 8,
             "the former copies had time to open"
         );
         outcome.take().unwrap().unwrap();

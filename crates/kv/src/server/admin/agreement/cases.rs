@@ -144,7 +144,7 @@ pub(super) const WITH_CATALOG: &[Case] = &[
         scene.copy(1).archive.get_or_insert_default().damage = Some("a base".into());
     }),
     ("log_time_ahead", |scene| {
-        let ahead = std::time::Duration::from_secs(600);
+        let ahead = Duration::from_secs(600);
         scene.copy(1).archive.get_or_insert_default().time_ahead = Some(ahead);
     }),
     ("archive_gap", |scene| {
