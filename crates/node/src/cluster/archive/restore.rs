@@ -159,9 +159,9 @@ impl Cluster {
         let own = self.cluster_id().await?;
         let sources = archive.sources().await?;
         let is_own = self.0.archiver.is_some()
-            && sources
-                .iter()
-                .all(|source| source.cluster == own && !source.inventory.is_saved);
+            && sources.iter().all(|source| {
+                source.cluster == own && !source.inventory.is_saved && !source.has_conflict
+            });
         let list = |sources| async move {
             Source::only(sources, Some(own))?
                 .histories(archive, name)

@@ -33,6 +33,24 @@ fn take_image() -> Box<dyn FnOnce()> {
     })
 }
 
+type Hook = Rc<Cell<Option<Box<dyn FnOnce()>>>>;
+
+/// Starts one host with an archive. It runs what the hook holds before its next start.
+fn start_with_a_hook(world: &mut Simulation) -> (Archive, Hook) {
+    let archive = archive_in(&FaultyStore::new(0));
+    let before_start = Hook::default();
+    let (uploads, prepare) = (archive.clone(), Rc::clone(&before_start));
+    world.start(1, async move |host: SimulatedHost| {
+        if let Some(prepare) = prepare.take() {
+            prepare();
+        }
+        host.start(|config| machines(config).archive(uploads.clone()))
+            .await?;
+        Ok(())
+    });
+    (archive, before_start)
+}
+
 fn update(world: &mut Simulation, host: u64, archive: Archive) {
     world.update(host, async move |host: SimulatedHost| {
         host.start(|config| machines(config).archive(archive.clone()))
@@ -61,17 +79,7 @@ fn disks_that_are_set_back_hide_no_archived_write() {
         .into_iter()
         .cycle();
     simulate(0..3, |world| {
-        let archive = archive_in(&FaultyStore::new(0));
-        let before_start = Rc::new(Cell::new(None::<Box<dyn FnOnce()>>));
-        let (uploads, prepare) = (archive.clone(), Rc::clone(&before_start));
-        world.start(1, async move |host: SimulatedHost| {
-            if let Some(prepare) = prepare.take() {
-                prepare();
-            }
-            host.start(|config| machines(config).archive(uploads.clone()))
-                .await?;
-            Ok(())
-        });
+        let (archive, before_start) = start_with_a_hook(world);
         let policy = policies.next().unwrap();
         let set_back = world.on(1, async move |cluster| {
             create(&cluster, "a", policy).await?;
@@ -92,7 +100,9 @@ fn disks_that_are_set_back_hide_no_archived_write() {
             assert_eq!(ids(&cluster, "a").await?, [0]);
             until_health_says(&cluster, "the store has later writes").await;
             // The log now passes the index of the archive, with other entries.
-            write(&cluster, "a", 10..30).await
+            write(&cluster, "a", 10..30).await?;
+            // And it forgets those.
+            Ok(cluster.rewrite_snapshots().await?)
         });
         world.crash(1);
         world.heal();
@@ -107,6 +117,84 @@ fn disks_that_are_set_back_hide_no_archived_write() {
             Ok(())
         });
         world.settle();
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn disks_that_are_set_back_hide_no_log_that_was_created_since() {
+    simulate(0..2, |world| {
+        let (archive, before_start) = start_with_a_hook(world);
+        let set_back = world.on(1, async |cluster| {
+            create(&cluster, "idle", "raft").await?;
+            sleep(3 * SECOND).await;
+            Ok(take_image())
+        });
+        world.on(1, async |cluster| {
+            create(&cluster, "today", "raft").await?;
+            write(&cluster, "today", 1..=5).await?;
+            cluster.until_archived("today").await?;
+            sleep(2 * SECOND).await;
+            Ok(())
+        });
+        world.crash(1);
+        before_start.set(Some(set_back));
+        world.heal();
+        world.on(1, async |cluster| {
+            // The catalog passes the stored list, and gives the name to a log with a later id.
+            for name in ["b", "c", "d", "today"] {
+                create(&cluster, name, "raft").await?;
+                write(&cluster, name, [9]).await?;
+            }
+            Ok(())
+        });
+        world.crash(1);
+        world.heal();
+        world.on(1, async move |cluster| {
+            sleep(30 * SECOND).await;
+            until_health_says(&cluster, "its disks were set back").await;
+            let restore = Restore::log("today").replacing();
+            cluster.restore_from(&archive, restore).await?;
+            assert_eq!(ids(&cluster, "today").await?, [1, 2, 3, 4, 5]);
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn nothing_expires_in_a_store_in_which_the_original_has_found_this_clone() {
+    simulate(0..1, |world| {
+        let store = FaultyStore::new(0);
+        start_with(world, 1, archive_in(&store));
+        let shared = store.clone();
+        let first = world.on(1, async move |cluster| {
+            create(&cluster, "a", "raft").await?;
+            let first = write(&cluster, "a", [1]).await?;
+            write(&cluster, "a", [2]).await?;
+            cluster.renew_archive("a").await?;
+            sleep(20 * SECOND).await;
+            Ok(first)
+        });
+        update(world, 1, archive_in(&store).keep(SECOND));
+        world.on(1, async move |cluster| {
+            let folder = cluster.archive().await?.cluster().unwrap();
+            let mark = Path::from(format!("cluster-{folder}/conflict"));
+            shared.put(&mark, "of the original".into()).await?;
+            sleep(60 * SECOND).await;
+            until_health_says(&cluster, "a clone of this cluster").await;
+            assert_eq!(
+                ids_at(&archive_in(&shared), "a", Moment::Index(first)).await?,
+                [1]
+            );
+            Ok(())
+        });
     });
 }
 

@@ -11,9 +11,9 @@ use quorate_cluster::{Catalog, Log, LogId, LogSpec, ReadCopies};
 use quorate_core::{Durability, NodeId, Policy, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::encode;
 use super::name::numbers;
 use super::store::{FIRST, Store, WITH_PACKS, unreadable};
+use super::{conflict, encode};
 use crate::archive::{ArchiveError, Point, Result};
 
 /// One history of one log. Later logs are greater.
@@ -184,9 +184,22 @@ impl Inventory {
         [encode(self).into()].into_iter().chain(in_force).collect()
     }
 
+    /// Returns `false` if the catalog cannot have come from the one that this lists. After its disks
+    /// were set back, it soon passes the serial number again, but gives its new logs other histories.
+    fn precedes(&self, catalog: &Catalog) -> bool {
+        let is_same = |(key, listed): (&Key, &Listed)| {
+            let present = catalog.logs.get(&key.log);
+            listed.description.is_in_memory()
+                || present.is_none_or(|log| Key::of(key.log, log) == Some(*key))
+        };
+        self.version.serial <= catalog.serial
+            && self.last_log <= catalog.last_log
+            && self.logs.iter().all(is_same)
+    }
+
     /// Takes over the logs of a catalog. Those that it lacks have ended `now`.
     pub(crate) fn follow(&mut self, catalog: &Catalog, now: Timestamp) -> Result<()> {
-        if catalog.serial < self.version.serial {
+        if !self.precedes(catalog) {
             return Err(ArchiveError::Refused(
                 "the archive has a later state of this cluster: use another directory or prefix"
                     .to_owned(),
@@ -241,6 +254,8 @@ pub(crate) struct ClusterFolder {
     /// Inventories that were deleted since the listing. A later one may lag, and still show them.
     deleted: BTreeSet<Version>,
     folders: BTreeSet<Key>,
+    /// `true` if it has the mark of a [`conflict`].
+    pub(crate) has_conflict: bool,
 }
 
 impl ClusterFolder {
@@ -254,6 +269,7 @@ impl ClusterFolder {
         Ok(Self {
             store: store.clone(),
             cluster,
+            has_conflict: objects.clone().any(|name| name == conflict::NAME),
             versions: objects.filter_map(Version::parse).collect(),
             deleted: BTreeSet::new(),
             folders: folders.filter_map(Key::parse).collect(),
@@ -305,6 +321,11 @@ impl ClusterFolder {
                 Err(ArchiveError::Damaged(_)) if has_ended => Description::default(),
                 read => read?.0,
             };
+            // The other history may have uploaded a log before the conflict was found.
+            let mut listed = inventory.logs.values();
+            if self.has_conflict && listed.any(|other| other.description.name == description.name) {
+                continue;
+            }
             let ended = has_ended.then_some(inventory.version.time);
             inventory.logs.insert(
                 *key,

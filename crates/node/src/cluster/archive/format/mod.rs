@@ -5,12 +5,14 @@
 //! CLUSTER/LOG-HISTORY/log      inventory.rs: name, kind and goals, until an inventory has them
 //! CLUSTER/LOG-HISTORY/TIME_…   name.rs: bases and pieces. chain.rs says which of them count
 //! CLUSTER/packs/TIME_…         pack.rs: the newest pieces of many logs
+//! CLUSTER/conflict             conflict.rs: two histories have met. A log can have one, too
 //! ```
 //!
 //! Types that derive `Serialize` are stored, so their fields and variants never change.
 
 pub(super) mod base;
 pub(super) mod chain;
+pub(super) mod conflict;
 pub(super) mod inventory;
 pub(super) mod name;
 pub(super) mod pack;

@@ -45,6 +45,8 @@ pub struct ArchivedLog {
 pub(super) struct Source {
     pub(super) cluster: u64,
     pub(super) inventory: Inventory,
+    /// `true` if the running cluster with this id may have another history.
+    pub(super) has_conflict: bool,
 }
 
 impl Archive {
@@ -57,7 +59,10 @@ impl Archive {
     /// Safe to cancel: it changes nothing.
     pub async fn logs(&self) -> Result<Vec<ArchivedLog>> {
         let mut logs = Vec::new();
-        for Source { cluster, inventory } in boxed(self.sources()).await? {
+        for Source {
+            cluster, inventory, ..
+        } in boxed(self.sources()).await?
+        {
             logs.extend(inventory.logs.into_values().map(|listed| ArchivedLog {
                 spec: listed.description.spec(),
                 name: listed.description.name,
@@ -139,7 +144,11 @@ impl Archive {
                 .logs
                 .retain(|_, listed| !listed.description.name.is_empty());
             if !inventory.logs.is_empty() {
-                sources.push(Source { cluster, inventory });
+                sources.push(Source {
+                    cluster,
+                    inventory,
+                    has_conflict: root.has_conflict,
+                });
             }
         }
         Ok(sources)
@@ -163,7 +172,9 @@ impl Source {
         if all.len() <= 1 {
             return all.pop().ok_or_else(Self::none);
         }
-        let describe = |Self { cluster, inventory }: &Self| {
+        let describe = |Self {
+                            cluster, inventory, ..
+                        }: &Self| {
             let whose = if Some(*cluster) == own {
                 "this cluster, "
             } else {

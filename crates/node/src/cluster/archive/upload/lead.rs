@@ -286,6 +286,11 @@ impl Lead {
         Ok(self.node.read_in_time(options, |_, _, now| now).await?)
     }
 
+    /// Fails if the copy no longer leads in this epoch.
+    pub(super) async fn check_lasts(&self) -> Result<()> {
+        self.ask(|_, _| Some(())).await
+    }
+
     /// Returns the present state, or the last one of a lead that has ended.
     pub(super) async fn look(&self) -> Result<Look> {
         lock(&self.state).is_hastened = false;

@@ -140,6 +140,11 @@ impl Archiver {
     /// Returns the earliest time that has to be kept, by the slowest clock and the longest setting.
     /// That is zero while some of them are unknown.
     async fn oldest_kept(&self, log_time: Timestamp) -> Timestamp {
+        // This may be a clone with a shorter setting. The original needs a while to notice it.
+        let confirmed_at = lock(&self.witnessed).confirmed_at;
+        if confirmed_at.is_none_or(|at| at.elapsed() < 3 * self.check_period()) {
+            return Timestamp::ZERO;
+        }
         let keep = self.ask(Keeper::longest_keep).await.flatten();
         keep.zip(self.now()).map_or(Timestamp::ZERO, |(keep, now)| {
             before(now.min(log_time), keep.max(self.archive.window))

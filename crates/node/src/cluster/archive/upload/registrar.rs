@@ -14,6 +14,7 @@ use super::lead::{Chore, Lead};
 use super::unpack::Marks;
 use super::{Archiver, packer, retention, unfinished};
 use crate::ClusterError;
+use crate::archive::format::conflict;
 use crate::archive::format::inventory::{
     ClusterFolder, Description, Inventory, Key, Listed, folder_of,
 };
@@ -27,8 +28,8 @@ const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
 /// shows a clone of the cluster that it is not alone.
 const WRITE_EVERY: Duration = Duration::from_secs(30);
 
-const CLONE: &str = "a clone of this cluster writes to the same store";
-const LATER: &str = "the store has a later list of logs than this cluster";
+pub(super) const TWO_HISTORIES: &str = "a clone of this cluster has used the store, or its disks \
+                                        were set back. So uploads to that store have ended";
 
 struct Registrar {
     archiver: Arc<Archiver>,
@@ -38,8 +39,8 @@ struct Registrar {
     known: Option<Known>,
     /// Deletions. They may be slow or refused, so the rounds go on beside them.
     cleanup: JoinSet<(Garbage, Result<()>)>,
-    /// `true` once a clone was seen. Its lists and deletions would race with those of this one.
-    has_clone: bool,
+    /// `true` once another history of this cluster was seen. Its lists would replace each other's.
+    has_conflict: bool,
     /// Stays `true` even if the inventory gets lost.
     has_packs: bool,
 }
@@ -48,7 +49,7 @@ struct Registrar {
 struct Known {
     root: ClusterFolder,
     inventory: Inventory,
-    /// The last inventory in the store. `None` if a call has saved that.
+    /// The last inventory in the store. `None` if the next one is due at once.
     stored: Option<Inventory>,
     listed_at: Instant,
     compared_at: Instant,
@@ -82,16 +83,24 @@ pub(super) async fn run(archiver: Arc<Archiver>, lead: Arc<Lead>) {
             cluster,
             known: None,
             cleanup: JoinSet::new(),
-            has_clone: false,
+            has_conflict: false,
             has_packs: false,
         };
-        while !registrar.has_clone {
+        while !registrar.has_conflict {
             lead.on_work();
             match registrar.update().await {
                 Ok(()) => lead.on_archived(Point::default(), Instant::now()),
                 Err(error) => lead.on_failure("catalog", &error),
             }
-            sleep(archiver.archive.interval.min(WRITE_EVERY)).await;
+            if !registrar.has_conflict {
+                sleep(archiver.archive.interval.min(WRITE_EVERY)).await;
+            }
+        }
+        while conflict::mark(&archiver.archive.store, &folder_of(cluster))
+            .await
+            .is_err()
+        {
+            sleep(archiver.check_period()).await;
         }
         std::future::pending().await
     };
@@ -149,14 +158,13 @@ impl Registrar {
                 (machine.downcast::<Catalog>().clone(), now)
             });
         let (catalog, now) = read.await?;
-        if has_stranger {
+        if has_stranger || known.root.has_conflict || known.inventory.follow(&catalog, now).is_err()
+        {
             // This fails if the stranger is the successor of this leader.
-            self.lead.look().await?;
-            self.has_clone = true;
-            return Err(self.lead.on_conflict(CLONE));
+            self.lead.check_lasts().await?;
+            self.has_conflict = true;
+            return Err(self.lead.on_conflict(TWO_HISTORIES));
         }
-        let followed = known.inventory.follow(&catalog, now);
-        followed.map_err(|_| self.lead.on_conflict(LATER))?;
         known.inventory.is_saved = false;
         if known.alone_since.is_none() {
             let margin = REPORT_AGE_MAX.as_millis() as u64;
@@ -236,7 +244,9 @@ async fn delete_log(store: &Store, folder: &Path) -> Result<()> {
     store.delete(vec![Description::path(folder)]).await?;
     let objects = store.objects(folder, Timestamp::ZERO).await?;
     let paths = objects.iter().map(|object| object.path(folder));
-    store.delete(paths.collect()).await
+    store
+        .delete(paths.chain([conflict::path(folder)]).collect())
+        .await
 }
 
 impl Known {
@@ -249,7 +259,8 @@ impl Known {
         };
         Ok(Self {
             root,
-            stored: (!inventory.is_saved).then(|| inventory.clone()),
+            // If this is a clone, the original has to see it before it deletes anything.
+            stored: None,
             inventory,
             listed_at: Instant::now(),
             compared_at: Instant::now(),
@@ -259,12 +270,12 @@ impl Known {
         })
     }
 
-    /// Returns `true` if somebody else has written an inventory during this lead.
+    /// Returns `true` if somebody else has written an inventory or a mark during this lead.
     async fn has_stranger(&mut self, archive: &Archive) -> Result<bool> {
         self.compared_at = Instant::now();
         let present = ClusterFolder::list(&archive.store, self.root.cluster).await?;
         let other = present.latest_beside(&self.root).zip(self.alone_since);
-        Ok(other.is_some_and(|(version, since)| version.time > since))
+        Ok(present.has_conflict || other.is_some_and(|(version, since)| version.time > since))
     }
 
     /// Writes the inventory, unless only a short time has passed.

@@ -12,6 +12,8 @@ use quorate_core::Timestamp;
 
 use super::uploader::{Cursor, LINGER, Uploader};
 use crate::archive::format::chain::{Chain, Gap};
+use crate::archive::format::conflict;
+use crate::archive::format::inventory::folder_of;
 use crate::archive::format::name::{Content, Object, SeriesId};
 use crate::archive::format::store::Store;
 use crate::archive::{Archive, ArchiveError, DAY, Result};
@@ -45,6 +47,7 @@ impl Uploader {
         let lead = Arc::clone(&self.lead);
         let folder = self.folder.clone();
         let policy = self.policy;
+        let cluster = folder_of(self.cluster);
         let end = cursor.map(Cursor::end).unwrap_or_default();
         let own = cursor.map(|cursor| cursor.series.id);
         Box::pin(async move {
@@ -71,6 +74,9 @@ impl Uploader {
             let base = chain.base_at(oldest);
             let found = find_damage(&chain, &incomplete, base);
             let deleted = async {
+                if base.is_some() && conflict::is_marked(store, &cluster).await? {
+                    return Ok(Verdict::Sound);
+                }
                 let unused = unused.iter().flatten().map(|part| part.path(&folder));
                 store.delete(unused.collect()).await?;
                 match base {

@@ -7,8 +7,11 @@ use quorate_core::{Durability, EntryStamp, Epoch, Position, Timestamp};
 use tokio::time::{Instant, sleep};
 
 use super::lead::Look;
+use super::registrar::TWO_HISTORIES;
 use super::uploader::{Cursor, Uploader};
 use crate::archive::format::chain::Chain;
+use crate::archive::format::conflict;
+use crate::archive::format::inventory::folder_of;
 use crate::archive::format::name::{Object, Series};
 use crate::archive::format::pack::Packed;
 use crate::archive::moment::before;
@@ -44,6 +47,7 @@ impl Uploader {
     /// Lists the archive, and uploads a base unless pieces can follow what is there. `None` if that
     /// is needed, and the lead has ended.
     pub(super) async fn take_over(&mut self) -> Result<Option<Cursor>> {
+        self.check_marks().await?;
         // A busy log has many objects, and a base among its last pieces.
         let recent = self.archiver.archive.interval * RECENT_INTERVALS;
         let mut found = self.find_end(Some(recent)).await?;
@@ -67,6 +71,29 @@ impl Uploader {
             self.begin_with_base(&mut cursor).await?;
         }
         Ok(Some(cursor))
+    }
+
+    /// Fails if an earlier leader has found a conflict in the cluster or in this log.
+    async fn check_marks(&self) -> Result<()> {
+        let _turn = self.archiver.requests.acquire().await;
+        let store = &self.archiver.archive.store;
+        let cluster = folder_of(self.cluster);
+        let of_cluster = conflict::is_marked(store, &cluster);
+        match tokio::try_join!(of_cluster, conflict::is_marked(store, &self.folder))? {
+            (true, _) => Err(self.lead.on_conflict(TWO_HISTORIES)),
+            (_, true) => Err(self.lead.on_conflict(AHEAD)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Ends the uploads of this log for good, because the store has writes that the log lacks.
+    async fn on_conflict<T>(&self) -> Result<T> {
+        // These fail if the writes are those of a successor.
+        self.lead.now(self.policy).await?;
+        self.lead.check_lasts().await?;
+        // After a failure, the next look finds the conflict again.
+        let _ = conflict::mark(&self.archiver.archive.store, &self.folder).await;
+        Err(self.lead.on_conflict(AHEAD))
     }
 
     async fn begin_with_base(&mut self, cursor: &mut Cursor) -> Result<()> {
@@ -128,10 +155,7 @@ impl Uploader {
                            another directory or prefix";
                 return Err(ArchiveError::Refused(why.to_owned()));
             }
-            // These fail if that leader is the successor of this one.
-            self.lead.now(self.policy).await?;
-            self.lead.look().await?;
-            return Err(self.lead.on_conflict(AHEAD));
+            return self.on_conflict().await;
         }
         let (mut kept, mut is_seamless) = self.fitting(&listed, &look).await?;
         packed.retain(|packed| kept.contains(&packed.object));
@@ -196,7 +220,7 @@ impl Uploader {
     async fn check(&self, object: &Object, look: &Look) -> Result<Match> {
         let matched = self.compare(object, look).await?;
         if matched == Match::Differs && self.loses_no_write() {
-            return Err(self.lead.on_conflict(AHEAD));
+            return self.on_conflict().await;
         }
         Ok(matched)
     }

@@ -29,6 +29,8 @@ pub(super) struct Witnessed {
     /// The log time of the catalog, which goes by the clocks of several hosts, and when it was
     /// read.
     pub(super) catalog_time: Option<(Instant, Timestamp)>,
+    /// When it was first read.
+    pub(super) confirmed_at: Option<Instant>,
     pub(super) conflict: Option<String>,
 }
 
@@ -64,7 +66,9 @@ async fn follow_time(archiver: &Archiver) {
             .node
             .read_in_time(ReadLevel::Linearizable, |_, _, now| now);
         if let Ok(Ok(time)) = timeout(READ_TIMEOUT, read).await {
-            lock(&archiver.witnessed).catalog_time = Some((Instant::now(), time));
+            let mut witnessed = lock(&archiver.witnessed);
+            witnessed.catalog_time = Some((Instant::now(), time));
+            witnessed.confirmed_at.get_or_insert_with(Instant::now);
         }
         drop(log);
         sleep(archiver.check_period()).await;
