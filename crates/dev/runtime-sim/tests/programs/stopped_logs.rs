@@ -229,7 +229,7 @@ fn one_kill_within_a_call_blames_no_log_and_an_order_or_a_new_program_undoes_a_b
         };
         assert_eq!(kill_within(world, 1, 1), "ok");
 
-        assert_has(&kill_within(world, 2, 2), "call `Cluster::retry_log`");
+        assert_has(&kill_within(world, 2, 2), "`Cluster::retry_log`");
         let refused = world.on(1, async |cluster| {
             let log = cluster.log::<Fragile>("a").await?;
             Ok(log.query(&()).await.unwrap_err())
@@ -484,5 +484,42 @@ fn a_rescue_names_the_command_that_panics_and_can_leave_it_out() {
         rescued.restore_all(&archive).await.unwrap();
         let log = rescued.log::<Fragile>("a").await.unwrap();
         assert_eq!(log.query(&()).await.unwrap().reply, [1, 2]);
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_command_that_stops_only_one_copy_stays_in_the_log() {
+    simulate([0], |world| {
+        begin(world, "raft");
+        add(world, "a", 3);
+        world.wait(SECOND);
+        // Only host 1 applies that command again, and is killed within it each time.
+        set_bugs(&[(3, Bug::Aborts)]);
+        world.crash(1);
+        world.heal();
+        until_calm(world);
+        assert_has(&health(world).to_string(), "has ended twice");
+        add(world, "a", 4);
+
+        set_bugs(&[(BAD, Bug::Panics)]);
+        send(world, BAD);
+        until_calm(world);
+        assert_eq!(skip(world), (vec![BAD], Ok(())));
+        assert_eq!(numbers(world, "a"), [1, 2, 3, 4]);
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_command_that_only_the_primary_has_reached_is_named_and_skipped() {
+    simulate([0], |world| {
+        stop_and_skip(world, "primary-backup/push/all", Bug::Aborts);
     });
 }

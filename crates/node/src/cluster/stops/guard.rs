@@ -25,6 +25,9 @@ pub(in crate::cluster) struct Guard {
     /// `None` outside a host.
     notes: Option<(CopyId, Arc<Notes>)>,
     left_out: LeftOut,
+    is_of_build: bool,
+    /// Index of the last command that a machine has applied.
+    applied: AtomicU64,
     /// Index of the command that runs now, or zero.
     running: AtomicU64,
     /// That index when somebody has last looked, and the time of the first such look.
@@ -36,10 +39,18 @@ pub(in crate::cluster) struct Guard {
 }
 
 impl Guard {
-    pub(super) fn of_copy(copy: CopyId, notes: Arc<Notes>, left_out: LeftOut) -> Self {
+    pub(super) fn of_copy(copy: CopyId, notes: Arc<Notes>) -> Self {
         Self {
             notes: Some((copy, notes)),
-            ..Self::leaving_out(left_out)
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn of_build(copy: CopyId, notes: Arc<Notes>, left_out: LeftOut) -> Self {
+        Self {
+            left_out,
+            is_of_build: true,
+            ..Self::of_copy(copy, notes)
         }
     }
 
@@ -79,9 +90,12 @@ impl Guard {
     #[inline]
     pub(in crate::cluster) fn apply<T>(&self, position: Position, apply: impl FnOnce() -> T) -> T {
         self.running.store(position.get(), Ordering::Relaxed);
-        let applied = catch_unwind(AssertUnwindSafe(|| {
-            self.run(Work::Command(position), apply)
-        }));
+        let work = if self.is_of_build {
+            Work::Rebuild(position)
+        } else {
+            Work::Command(position)
+        };
+        let applied = catch_unwind(AssertUnwindSafe(|| self.run(work, apply)));
         #[cfg(feature = "simulation")]
         crate::runtime::simulated::pass_standstill();
         self.running.store(0, Ordering::Relaxed);
@@ -95,10 +109,12 @@ impl Guard {
     /// Records the outcome of a command: the reason for which its machine has `halted`, if it has.
     #[inline]
     pub(in crate::cluster) fn on_applied(&self, position: Position, halted: Option<&str>) {
-        let failed_at = self.failed_at.load(Ordering::Relaxed);
         if let Some(reason) = halted {
-            self.on_failure(position, reason.to_owned());
-        } else if failed_at != 0 && position.get() >= failed_at {
+            return self.on_failure(position, reason.to_owned());
+        }
+        self.applied.store(position.get(), Ordering::Relaxed);
+        let failed_at = self.failed_at.load(Ordering::Relaxed);
+        if failed_at != 0 && position.get() >= failed_at {
             self.failed_at.store(0, Ordering::Relaxed);
             *lock(&self.failure) = None;
         }
@@ -108,6 +124,10 @@ impl Guard {
     fn on_failure(&self, position: Position, reason: String) {
         *lock(&self.failure) = Some(Halted::at(position, reason));
         self.failed_at.store(position.get(), Ordering::Relaxed);
+    }
+
+    pub(super) fn applied(&self) -> Position {
+        Position(self.applied.load(Ordering::Relaxed))
     }
 
     /// Returns the command that has panicked or halted its machine, until one gets past it.

@@ -49,7 +49,7 @@ use crate::runtime::system::{boot, program};
 use crate::runtime::tasks::spawn_blocking;
 
 /// Reason that the machines of a fenced copy give.
-pub(super) const FENCED: &str = "it is closed while `Cluster::skip_command` replaces its log";
+pub(super) const FENCED: &str = "it is closed while its log is rebuilt without a command";
 /// Time for which all copies have caught up before a start counts as survived.
 const SURVIVED_AFTER: Duration = Duration::from_secs(30);
 /// Time after which a command that still runs is offered to the operator. The health tells of a
@@ -63,6 +63,14 @@ struct Stop {
     reason: String,
     /// `true` if the command may yet end.
     is_running: bool,
+}
+
+/// How far one copy has got.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Reach {
+    /// Index up to which it is known to have applied all commands.
+    applied: Position,
+    stops: Vec<Stop>,
 }
 
 impl From<Halted> for Stop {
@@ -190,7 +198,7 @@ impl Stops {
         } else if state.record.fences.contains_key(&copy) {
             return Err(FENCED.to_owned());
         }
-        let new = || Guard::of_copy(copy, Arc::clone(&self.notes), LeftOut::new()).into();
+        let new = || Guard::of_copy(copy, Arc::clone(&self.notes)).into();
         Ok(Arc::clone(state.guards.entry(copy).or_insert_with(new)))
     }
 
@@ -206,24 +214,37 @@ impl Stops {
         });
     }
 
-    /// Returns the commands that are known here to stop a copy.
-    fn of_copy(&self, copy: CopyId) -> Vec<Stop> {
+    /// Returns how far a copy has got, and the commands that stop it.
+    fn of_copy(&self, copy: CopyId) -> Reach {
         let state = lock(&self.state);
-        let blamed = state.record.blamed.iter().filter(|call| call.copy == copy);
-        let mut all: Vec<Stop> = blamed.filter_map(Call::halt).map(Stop::from).collect();
-        let further = state.further.iter().filter(|(id, _)| *id == copy);
-        all.extend(further.map(|(_, stop)| stop.clone()));
-        let Some(guard) = state.guards.get(&copy) else {
-            return all;
-        };
-        all.extend(guard.failure().map(Stop::from));
-        let hanging = guard.running().filter(|(_, time)| *time >= HANGS_AFTER);
-        all.extend(hanging.map(|(position, time)| Stop {
+        let mut stops = state.blamed(copy, false);
+        let guard = state.guards.get(&copy);
+        stops.extend(guard.and_then(|guard| guard.failure()).map(Stop::from));
+        let running = guard.and_then(|guard| guard.running());
+        let hanging = running.filter(|(_, time)| *time >= HANGS_AFTER);
+        stops.extend(hanging.map(|(position, time)| Stop {
             position,
             reason: format!("it has run for {} s", time.as_secs()),
             is_running: true,
         }));
-        all
+        // A copy that stays closed has applied all before its stop, in an earlier process.
+        let before = stops
+            .iter()
+            .map(|stop| Position(stop.position.0.saturating_sub(1)));
+        let applied = before.chain(guard.map(|guard| guard.applied())).max();
+        Reach {
+            applied: applied.unwrap_or_default(),
+            stops,
+        }
+    }
+
+    /// Returns the commands that have stopped this host when it has built a state of that copy.
+    fn of_builds(&self, copy: CopyId) -> Vec<Stop> {
+        let state = lock(&self.state);
+        let further = state.further.iter().filter(|(id, _)| *id == copy);
+        let mut stops = state.blamed(copy, true);
+        stops.extend(further.map(|(_, stop)| stop.clone()));
+        stops
     }
 
     /// Keeps a copy closed until the catalog has dropped its log, or this `replacement`.
@@ -261,7 +282,7 @@ impl Stops {
         };
         let this = Arc::clone(self);
         let _ = spawn_blocking(move || this.store_or_warn()).await;
-        let guard = Guard::of_copy(copy, Arc::clone(&self.notes), left_out);
+        let guard = Guard::of_build(copy, Arc::clone(&self.notes), left_out);
         (guard, token)
     }
 
@@ -298,6 +319,14 @@ impl Stops {
 }
 
 impl State {
+    /// Returns the commands that have ended the process, in a build or else in the copy itself.
+    fn blamed(&self, copy: CopyId, is_of_build: bool) -> Vec<Stop> {
+        let calls = self.record.blamed.iter().filter(|call| {
+            call.copy == copy && matches!(call.work, Work::Rebuild(_)) == is_of_build
+        });
+        calls.filter_map(Call::halt).map(Stop::from).collect()
+    }
+
     /// Returns `true` if the start counts as survived from now on.
     fn follow_start(&mut self, driver: &Driver<Typed>, health: &Health) -> bool {
         // A copy applies its stored commands only once its log has a quorum, which may take long.
@@ -359,13 +388,16 @@ impl Call {
     fn reason(&self) -> String {
         let work = self.work;
         format!(
-            "the process has ended twice while it {work}. If it was killed, call `Cluster::retry_log`"
+            "the process has ended twice while it {work}. If it was killed, retry the log, with \
+             `Cluster::retry_log` or the console's `retry`"
         )
     }
 
     fn halt(&self) -> Option<Halted> {
         match self.work {
-            Work::Command(position) => Some(Halted::at(position, self.reason())),
+            Work::Command(position) | Work::Rebuild(position) => {
+                Some(Halted::at(position, self.reason()))
+            }
             _ => None,
         }
     }

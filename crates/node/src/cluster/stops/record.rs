@@ -26,12 +26,14 @@ pub(in crate::cluster) enum Work {
     Load,
     /// It takes a snapshot or a digest behind the command at this index.
     Save(Position),
+    /// It applies a command to a state that this host builds from the entries of the log.
+    Rebuild(Position),
 }
 
 impl fmt::Display for Work {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Command(_) => "applied it",
+            Self::Command(_) | Self::Rebuild(_) => "applied it",
             Self::Advance(_) => "advanced its time",
             Self::Switch(_) => "switched its version",
             Self::Load => "loaded its state",

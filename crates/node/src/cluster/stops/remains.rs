@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_cluster::{CopyId, Health, HostState, Log};
@@ -9,7 +10,7 @@ use quorate_core::{
     Committed, NodeId, Position, RequestError, Restored, SnapshotMeta, decode_command,
     encode_command,
 };
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::Stop;
 use super::service::{Ask, Reply, Request};
@@ -31,6 +32,17 @@ use crate::runtime::tasks::spawn_blocking;
 
 /// Kind in the head of the file that holds a downloaded snapshot.
 const SNAPSHOT: &str = "snapshot of a stopped copy";
+/// Time in which a host has to read the files of a copy. Its disk may hang.
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How far the copies of a log have got.
+#[derive(Default)]
+pub(super) struct Reaches {
+    /// Index up to which any of them has applied all commands.
+    pub(super) applied: Position,
+    /// The commands at which they stand still, with their hosts.
+    pub(super) stops: Vec<(NodeId, Stop)>,
+}
 
 /// A log and the hosts that may have copies of it.
 pub(super) struct Copies<'a> {
@@ -108,19 +120,22 @@ impl<'a> Copies<'a> {
         self.hosts.iter().all(|(host, _)| was_asked(*host))
     }
 
-    /// Sends all hosts a request that takes little time. Returns what each knows to stop its copy.
-    pub(super) async fn ask_all(&self, ask: Ask) -> Result<Vec<(NodeId, Stop)>, ClusterError> {
+    /// Sends all hosts a request that takes little time.
+    pub(super) async fn ask_all(&self, ask: Ask) -> Result<Reaches, ClusterError> {
         let until = self.cluster.deadline();
         let asked = self.hosts.iter().map(|(host, way)| async move {
             let answer = timeout_at(until, self.ask(*host, way, ask)).await;
             let (reply, _) = answer.map_err(|_| unanswered(*host))??;
-            let stops =
+            let reach =
                 reply.map_err(|why| ClusterError::Refused(format!("host {host}: {why}")))?;
-            Ok::<_, ClusterError>(stops.into_iter().map(|stop| (*host, stop)))
+            Ok::<_, ClusterError>((*host, reach))
         });
-        let mut all = Vec::new();
-        for stops in join_all(asked).await {
-            all.extend(stops?);
+        let mut all = Reaches::default();
+        for answer in join_all(asked).await {
+            let (host, reach) = answer?;
+            all.applied = all.applied.max(reach.applied);
+            all.stops
+                .extend(reach.stops.into_iter().map(|stop| (host, stop)));
         }
         Ok(all)
     }
@@ -160,7 +175,8 @@ impl<'a> Copies<'a> {
         ask: Ask,
     ) -> Result<Result<Download, String>, ClusterError> {
         let (host, way) = &self.hosts[place];
-        let (reply, export) = self.ask(*host, way, ask).await?;
+        let asked = timeout(READ_TIMEOUT, self.ask(*host, way, ask)).await;
+        let (reply, export) = asked.map_err(|_| unanswered(*host))??;
         Ok(reply.map(|_| way.download(export)))
     }
 

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::probe::{Probe, Wanted};
 use super::tail::{Head, Tail};
-use super::{Stop, Stops};
+use super::{Reach, Stops};
 use crate::cluster::machine::{AnyMachine, Chunks};
 use crate::cluster::typed::Typed;
 use crate::cluster::view::RETRY_AFTER;
@@ -55,8 +55,8 @@ pub(super) struct Request {
     pub(super) ask: Ask,
 }
 
-/// Body of the answer: the commands that stop the copy, or the reason for a failure.
-pub(super) type Reply = Result<Vec<Stop>, String>;
+/// Body of the answer: how far the copy has got, or the reason for a failure.
+pub(super) type Reply = Result<Reach, String>;
 
 /// The part of a host that answers for its copies, whether they run or not.
 pub(in crate::cluster) struct StoppedCopies {
@@ -219,6 +219,7 @@ mod tests {
     use quorate_core::{Epoch, Position};
 
     use super::*;
+    use crate::cluster::stops::Stop;
 
     /// Hosts of all later releases must read these.
     #[test]
@@ -258,10 +259,14 @@ mod tests {
             reason: "a".to_owned(),
             is_running: true,
         };
-        let replies: [Reply; 2] = [Ok(vec![stop]), Err("b".to_owned())];
+        let reach = Reach {
+            applied: Position(6),
+            stops: vec![stop],
+        };
+        let replies: [Reply; 2] = [Ok(reach), Err("b".to_owned())];
         assert_eq!(
             encode_command(&replies),
-            &b"\0\x01\x07\x01a\x01\x01\x01b"[..]
+            &b"\0\x06\x01\x07\x01a\x01\x01\x01b"[..]
         );
     }
 }

@@ -10,7 +10,7 @@ use quorate_core::{Halted, NodeId, Position, Timestamp};
 use tokio::time::sleep;
 
 use super::probe::{Probe, Wanted};
-use super::remains::{Copies, Remains};
+use super::remains::{Copies, Reaches, Remains};
 use super::service::Ask;
 use super::{Guard, Stop};
 use crate::cluster::restore::{Origin, RESTORING, Restore};
@@ -63,6 +63,8 @@ pub(in crate::cluster) struct Decision {
     kept: Vec<Position>,
     /// Commands that were still running, with their hosts.
     running: Vec<(NodeId, Position)>,
+    /// Index up to which some copy had applied all commands.
+    applied: Position,
 }
 
 impl Cluster {
@@ -150,14 +152,17 @@ impl Cluster {
             let health = self.health().await;
             let copies = self.stopped_copies(name, &health).await?;
             check_is_down(&health, name)?;
-            let mut stops = copies.ask_all(Ask::Stops).await?;
-            let own = self.0.front.stopped.stops.of_copy(copies.id);
-            stops.extend(own.into_iter().map(|stop| (self.id(), stop)));
-            if stops.is_empty() {
+            let Reaches { applied, mut stops } = copies.ask_all(Ask::Stops).await?;
+            let of_builds = self.0.front.stopped.stops.of_builds(copies.id);
+            if stops.is_empty() && of_builds.is_empty() {
                 return Err(ClusterError::Refused(format!(
                     "no command is known to stop log {name:?}: take the steps in the health"
                 )));
             }
+            // A command that some copy has applied may have been acknowledged, and only stops
+            // copies with a fault of their own. It stays in, unless it also stops the build.
+            stops.retain(|(_, stop)| stop.position > applied);
+            stops.extend(of_builds.into_iter().map(|stop| (self.id(), stop)));
             let running = stops.iter().filter(|(_, stop)| stop.is_running);
             let running = running.map(|(host, stop)| (*host, stop.position)).collect();
             let wanted: Wanted = stops
@@ -175,6 +180,7 @@ impl Cluster {
                 commands: found.map_err(|why| unbuilt(name, &why))?,
                 kept: Vec::new(),
                 running,
+                applied,
             })
         })
     }
@@ -214,8 +220,7 @@ impl Cluster {
         let built = async move {
             let copies = self.stopped_copies(name, &self.health().await).await?;
             decision.check_log(name, Some(copies.id.log))?;
-            let stops = copies.ask_all(Ask::Fence(replacement)).await?;
-            decision.check_still_running(&stops)?;
+            decision.check_still_stopped(&copies.ask_all(Ask::Fence(replacement)).await?)?;
             // Until the fences stood, a move could give a copy to a host that has none.
             let later = self.stopped_copies(name, &self.health().await).await?;
             if !later.are_among(&copies) {
@@ -332,27 +337,34 @@ impl Decision {
         Err(replaced_meanwhile(name))
     }
 
-    /// Fails if a command was only slow. Its client may have got the reply since it was shown.
-    fn check_still_running(&self, stops: &[(NodeId, Stop)]) -> Result<(), ClusterError> {
+    /// Fails if a command may have been applied since it was shown. Its client may have the reply.
+    fn check_still_stopped(&self, now: &Reaches) -> Result<(), ClusterError> {
         for &(host, position) in &self.running {
             let is_it = |(by, stop): &(NodeId, Stop)| (*by, stop.position) == (host, position);
-            if !stops.iter().any(is_it) {
+            if !now.stops.iter().any(is_it) {
                 return Err(ClusterError::Refused(format!(
                     "the command at index {position} no longer runs on host {host}, so nothing is \
                      left out: look at the health"
                 )));
             }
         }
-        Ok(())
+        let mut positions = self.commands.iter().map(|command| command.position);
+        match positions.find(|position| (self.applied.next()..=now.applied).contains(position)) {
+            Some(position) => Err(ClusterError::Refused(format!(
+                "a copy has applied the command at index {position} by now, so nothing is left \
+                 out: look at the health"
+            ))),
+            None => Ok(()),
+        }
     }
 }
 
 impl Skip {
     /// Returns the commands to leave out, in the order of the log.
     ///
-    /// These are the commands that have stopped a copy, and all later ones with the same bytes,
+    /// These are the commands that no copy has got past, and all later ones with the same bytes,
     /// because callers tend to send a failed command again. The list is empty if some copy has
-    /// applied the command, and has stored a state that includes it.
+    /// applied the command. [`Self::confirm`] then tries that on this host, too.
     pub fn commands(&self) -> &[SkippedCommand] {
         &self.decision.commands
     }
@@ -368,8 +380,9 @@ impl Skip {
 
     /// Replaces the log by one that has all its other commands, and returns once that serves.
     ///
-    /// **A command that is left out may have been acknowledged**, for example by an earlier release
-    /// of the program. The commands behind it are applied again, and may have other results than
+    /// **A command that is left out may have been acknowledged**: by an earlier release of the
+    /// program, or before a restart if it is only slow.
+    /// The commands behind it are applied again, and may have other results than
     /// their clients have seen. Commands whose outcome was unknown may count.
     ///
     /// All else is as with [`Cluster::restore_replacing`]: the log keeps its name and its goals,
@@ -405,8 +418,9 @@ impl fmt::Display for Skip {
             writeln!(f, "  and {} more commands", commands.len() - SHOWN_MAX)?;
         }
         f.write_str(
-            "All other writes stay. If a client has got a reply to a command above, as an earlier \
-             release may have given, that write is lost, and later ones may get other results.",
+            "All other writes stay. A command above may have been acknowledged, by an earlier \
+             release, or before a restart if it is only slow. That write is then lost, and later \
+             ones may get other results.",
         )
     }
 }
