@@ -45,7 +45,10 @@ pub use driver::{Action, CopyState, Local, LogState, Opening, Peer, Task};
 pub use keeper::Keeper;
 pub use planner::{Forecast, Goal, UnmetGoal};
 pub use settings::Settings;
-pub use view::{Archived, CopyHealth, Health, HostHealth, LogHealth, Standing};
+pub use view::{
+    Archived, CommandLine, CopyHealth, Finding, Health, HostHealth, KindHealth, Level, LogHealth,
+    Standing,
+};
 
 #[doc(hidden)]
 pub use backoff::pause_after;
@@ -55,6 +58,6 @@ pub use catalog::Succession;
 pub use settings::{ArchiveSettings, Timing};
 #[doc(hidden)]
 pub use view::{
-    Availability, Cause, CopyReadiness, Excuse, Finding, FirstLog, FirstLogTracker, Hosts, Level,
-    LocalLog, MemberReport, Recovery, Service, ServiceTracker, Subject, Trouble,
+    Availability, Cause, CopyReadiness, Excuse, FirstLog, FirstLogTracker, Hosts, LocalLog,
+    MemberReport, Recovery, Service, ServiceTracker, Subject, Trouble,
 };

@@ -91,6 +91,9 @@ pub(crate) struct Details {
     /// 0.1.4, also if that has only passed the report on.
     #[serde(skip)]
     pub(crate) archive: Option<ArchiveSettings>,
+    /// Release of the program, if that names one. It travels behind [`Self::archive`].
+    #[serde(skip)]
+    pub(crate) release: Option<String>,
 }
 
 /// Step of a planned stop.
@@ -384,11 +387,15 @@ impl Message {
                 bytes = append(&copy.notes, bytes);
             }
             let archives = report.copies.values().map(|copy| copy.notes.archive);
-            if details.archive.is_some() || archives.clone().any(|note| note.0.is_some()) {
+            let has_settings = details.archive.is_some() || details.release.is_some();
+            if has_settings || archives.clone().any(|note| note.0.is_some()) {
                 bytes = archives.fold(bytes, |bytes, note| append(&note, bytes));
             }
-            if details.archive.is_some() {
+            if has_settings {
                 bytes = append(&details.archive, bytes);
+            }
+            if details.release.is_some() {
+                bytes = append(&details.release, bytes);
             }
         }
         bytes.into()
@@ -410,7 +417,8 @@ impl Message {
             for copy in report.copies.values_mut() {
                 (copy.notes.archive, rest) = postcard::take_from_bytes(rest).unwrap_or_default();
             }
-            (details.archive, _) = postcard::take_from_bytes(rest).unwrap_or_default();
+            (details.archive, rest) = postcard::take_from_bytes(rest).unwrap_or_default();
+            (details.release, _) = postcard::take_from_bytes(rest).unwrap_or_default();
             report.details = Some(details);
         }
         Some(message)
@@ -503,7 +511,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_the_archive_have_these_bytes_at_the_end() {
+    fn settings_of_the_archive_and_the_release_have_these_bytes_at_the_end() {
         let mut report = Report::default();
         report.copies.entry(CopyId::CATALOG).or_default();
         report.details = Some(Details::default());
@@ -512,10 +520,14 @@ mod tests {
             keep: std::time::Duration::from_secs(60),
             format: 1,
         });
-        let message = Message::Report(1, report.into());
-        let bytes = [&older[..], b"\0\x01\x3c\0\x01"].concat();
-        assert_eq!(message.encode(), bytes);
-        assert_eq!(Message::decode(&bytes), Some(message));
+        let mut released = report.clone();
+        released.details.get_or_insert_default().release = Some("7".to_owned());
+        for (report, end) in [(report, &b""[..]), (released, b"\x01\x017")] {
+            let message = Message::Report(1, report.into());
+            let bytes = [&older[..], b"\0\x01\x3c\0\x01", end].concat();
+            assert_eq!(message.encode(), bytes);
+            assert_eq!(Message::decode(&bytes), Some(message));
+        }
     }
 
     #[test]

@@ -44,6 +44,8 @@ pub struct Settings {
     pub listens: bool,
     /// Latest version of each of the `kinds`.
     pub versions: BTreeMap<String, u16>,
+    /// Release of the program, for the health. Default: none.
+    pub release: Option<String>,
     /// `None` if the program is built without archives.
     #[doc(hidden)]
     pub archive: Option<ArchiveSettings>,
@@ -91,6 +93,7 @@ impl Settings {
             is_embedded: false,
             listens: true,
             versions: BTreeMap::new(),
+            release: None,
             archive: None,
             timing: None,
             is_for_tests: false,

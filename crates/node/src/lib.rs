@@ -127,8 +127,8 @@ pub use builder::NodeBuilder;
 pub use cluster::archive;
 #[cfg(feature = "policy")]
 pub use cluster::{
-    Cluster, ClusterConfig, ClusterError, DiskMachine, LogContext, Skip, SkippedCommand,
-    TestCluster,
+    BackupInfo, Cluster, ClusterConfig, ClusterError, DiskMachine, Led, LogContext, Skip,
+    SkippedCommand, TestCluster,
 };
 #[allow(deprecated, reason = "former name")]
 pub use config::Pace;
@@ -154,8 +154,9 @@ pub use offline::{
 };
 #[cfg(feature = "policy")]
 pub use quorate_cluster::{
-    Archived, Catalog, CopyHealth, Goal, Health, HostHealth, HostState, LogHealth, LogId, LogSpec,
-    ReadCopies, Standing as CopyStanding, UnmetGoal,
+    Archived, Catalog, CommandLine, CopyHealth, Finding, Goal, Health, HostHealth, HostState,
+    KindHealth, Level as FindingLevel, LogHealth, LogId, LogSpec, ReadCopies,
+    Standing as CopyStanding, UnmetGoal,
 };
 pub use quorate_core::{Halted, ReadOptions, ReadStamp};
 #[doc(hidden)]

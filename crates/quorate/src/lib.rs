@@ -30,7 +30,7 @@
 //!
 //! | start with | if | examples |
 //! |---|---|---|
-//! | [`Cluster`] | the library shall place logs, and replace lost copies | `counter`, `ledger`, `http`, `jobs`, `embed`, `on_disk`, `heal` |
+//! | [`Cluster`] | the library shall place logs, and replace lost copies | `counter`, `ledger`, `http`, `embed`, `on_disk`, `heal` |
 //! | [`Host`], with `HostConfig::repair` | you place logs and change their members | `hosts`, `shards`, `members`, `client`, `new_cluster` |
 //! | [`Node::start`] | you write a protocol | `protocol` |
 //!
@@ -107,9 +107,9 @@ pub use quorate_node::{
 };
 #[cfg(feature = "policy")]
 pub use quorate_node::{
-    Cluster, ClusterConfig, ClusterEnd, ClusterError, CopyHealth, CopyStanding, DiskMachine,
-    Health, HostHealth, LogContext, LogHealth, LogSpec, ReadCopies, Skip, SkippedCommand,
-    TestCluster,
+    BackupInfo, Cluster, ClusterConfig, ClusterEnd, ClusterError, CommandLine, CopyHealth,
+    CopyStanding, DiskMachine, Finding, FindingLevel, Health, HostHealth, KindHealth, Led,
+    LogContext, LogHealth, LogSpec, ReadCopies, Skip, SkippedCommand, TestCluster,
 };
 #[cfg(feature = "paxos")]
 pub use quorate_paxos::{Paxos, PaxosConfig};

@@ -149,7 +149,8 @@ impl Keeper {
         } else if self.cluster.is_some() || self.joining.invitation.is_some() {
             Cause::Unconfirmed(host)
         } else if let Some(why) = self.joining.refusal.clone() {
-            Cause::NotAdded { host, why }
+            let address = None;
+            Cause::NotAdded { host, address, why }
         } else if let Some(&seed) = self.missing_seeds().first() {
             Cause::AwaitsSeed { host, seed }
         } else {

@@ -416,6 +416,9 @@ impl Keeper {
         let mut view = self.look();
         view.is_empty_host = self.cluster.is_none();
         view.waits_for = self.joining.waits_for.as_ref();
+        let outsiders = self.joining.outsiders.values();
+        let addresses = outsiders.map(|(_, report)| (report.id, report.record.address.as_str()));
+        view.outsiders = addresses.collect();
         Health::of(&view)
     }
 

@@ -256,6 +256,7 @@ impl Keeper {
                 last_log: self.catalog.last_log,
                 catalog_version: Some(Catalog::VERSION),
                 archive: self.settings.archive,
+                release: self.settings.release.clone(),
             }),
         }
     }

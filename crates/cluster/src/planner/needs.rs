@@ -51,10 +51,11 @@ impl fmt::Display for Goal {
 }
 
 /// Goal that is not met.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct UnmetGoal {
     /// The goal.
+    #[serde(serialize_with = "crate::view::json::text")]
     pub goal: Goal,
     /// The reason, and what the cluster does or waits for.
     pub why: String,

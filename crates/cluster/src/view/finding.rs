@@ -5,22 +5,33 @@ use std::time::Duration;
 
 use quorate_core::{NodeId, Policy};
 
-use super::Trouble;
+use super::{CommandLine, Trouble};
 use crate::{Goal, LogId};
 
-/// Something that an operator should know.
-#[doc(hidden)]
+/// Something that an operator should know. It prints as what is wrong, with the next step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Finding {
+    #[doc(hidden)]
     pub about: Subject,
+    #[doc(hidden)]
     pub cause: Cause,
+    /// Its urgency.
     pub level: Level,
     /// Goal that a log misses because of it.
     pub goal: Option<Goal>,
+    /// Commands that take its next step. Only a host with a console has any.
+    pub commands: Vec<CommandLine>,
     pub(crate) remedy: Option<Remedy>,
-    /// `true` if its next step has the flags and commands of the key-value server.
-    pub(crate) is_for_server: bool,
+    pub(crate) reader: Reader,
+}
+
+/// The program whose calls, flags and commands a next step names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reader {
+    Library,
+    Server,
+    Console,
 }
 
 /// The one whose trouble a finding is.
@@ -33,12 +44,13 @@ pub enum Subject {
     Log(LogId),
 }
 
-/// Urgency of a finding.
-#[doc(hidden)]
+/// Urgency of a finding. Later variants are more urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
 pub enum Level {
     /// No data and no service is at risk.
     Note,
+    /// Data or service is at risk.
     Degraded,
     /// A log takes no writes.
     Down,
@@ -159,6 +171,8 @@ pub enum Cause {
     DroppedLogHangs(NodeId),
     NotAdded {
         host: NodeId,
+        /// `None` unless it has asked this host, too.
+        address: Option<String>,
         why: String,
     },
     Refusal {
@@ -193,6 +207,10 @@ pub enum Cause {
         version: u16,
         hosts: Hosts,
     },
+    SwitchDue {
+        kind: String,
+        version: u16,
+    },
     OlderRelease(Hosts),
     SettingsDiffer(String),
     NoLeases {
@@ -203,6 +221,8 @@ pub enum Cause {
         logs: String,
         lacks_host: bool,
     },
+    HostGone(NodeId),
+    HostEmptied(NodeId),
 
     // Only the key-value server has these.
     InheritedCatalog,
@@ -220,8 +240,6 @@ pub enum Cause {
         need: String,
         undone: Option<String>,
     },
-    HostGone(NodeId),
-    HostEmptied(NodeId),
     HostEmptying {
         host: NodeId,
         is_leaving: bool,
@@ -274,19 +292,37 @@ impl Unmet {
 }
 
 impl Finding {
+    /// Returns the name of its cause, such as `no_quorum`. Unlike its words, that never changes.
+    pub fn name(&self) -> &'static str {
+        self.cause.name()
+    }
+
+    /// Returns the log that it is about.
+    pub const fn log(&self) -> Option<LogId> {
+        self.about.log()
+    }
+
+    /// Returns the host that it is about. With a log, it is about the copy on that host.
+    pub const fn host(&self) -> Option<NodeId> {
+        self.about.host()
+    }
+
     /// Returns a finding that only the key-value server can make.
+    #[doc(hidden)]
     pub const fn of_server(about: Subject, cause: Cause, level: Level) -> Self {
         Self {
             about,
             cause,
             level,
             goal: None,
+            commands: Vec::new(),
             remedy: None,
-            is_for_server: true,
+            reader: Reader::Server,
         }
     }
 
     /// Returns its trouble, if it is one of copies.
+    #[doc(hidden)]
     pub const fn trouble(&self) -> Option<&Trouble> {
         match &self.cause {
             Cause::Copy(_, trouble) | Cause::Shared(_, trouble) => Some(trouble),

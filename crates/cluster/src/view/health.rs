@@ -1,17 +1,19 @@
 //! Health of a cluster: the result of its view, which all outputs print.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
 use quorate_core::{NodeId, Policy, Position, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{CopyHealth, Finding, Trouble};
+use super::{CopyHealth, Finding, Trouble, json};
 use crate::catalog::{HostState, LogId};
 use crate::planner::{Goal, UnmetGoal};
 
 /// Health of a cluster, as one host sees it. It needs no quorum, and is up to 3 s old.
+///
+/// It serializes as the JSON of `/health`, whose keys `docs/monitoring.md` lists.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Health {
@@ -21,23 +23,42 @@ pub struct Health {
     pub logs: Vec<LogHealth>,
     /// Hosts that are not removed.
     pub hosts: Vec<HostHealth>,
+    /// Kinds of state machine that the running hosts know, in the order of their names.
+    pub kinds: Vec<KindHealth>,
     /// Troubles that no goal of a log shows, such as a host that waits to be added.
     pub problems: Vec<String>,
     /// Advice that leaves the cluster ok.
     pub notes: Vec<String>,
     /// Everything that was found, each once, and the worst first.
-    #[doc(hidden)]
     pub findings: Vec<Finding>,
 }
 
+/// Versions of one kind of state machine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct KindHealth {
+    /// Its name.
+    pub name: String,
+    /// Version that is in force, from 1.
+    pub version: u16,
+    /// Latest version that any running host has.
+    pub latest_version: u16,
+    /// That version, if all hosts have it and it is not in force yet.
+    pub switch_due: Option<u16>,
+}
+
 /// Health of one log.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct LogHealth {
     /// Its number.
     pub id: LogId,
     /// Its name.
     pub name: String,
+    /// Kind of its state machine. Empty for the catalog.
+    pub kind: String,
+    /// Version of the state machine that is in force in it. `None` while no leader tells that.
+    pub version: Option<u16>,
     /// `true` if it takes writes, or refuses them only for a full disk or memory.
     pub serves: bool,
     /// Host that leads it.
@@ -47,6 +68,7 @@ pub struct LogHealth {
     /// Number of the copies on those hosts that are [live](crate::Standing::Live).
     pub live_copies: usize,
     /// Number of the copies that are not live, but may have the data, as on a host that starts.
+    #[serde(skip)]
     pub waiting_copies: usize,
     /// Wanted number of copies.
     pub wanted_copies: usize,
@@ -59,31 +81,39 @@ pub struct LogHealth {
     /// [`Self::bytes`] in MiB.
     pub mebibytes: u64,
     /// Progress of its archive. `None` without an archive, and while no leader is heard.
+    #[serde(serialize_with = "json::archived")]
     pub archived: Option<Archived>,
     /// Hint of the program, from a live copy.
     #[doc(hidden)]
+    #[serde(skip)]
     pub hint: Option<u32>,
     /// `true` from the beginning of a change until its former hosts have left.
+    #[serde(rename = "changing")]
     pub is_changing: bool,
     /// Goals that are not met.
     pub unmet: Vec<UnmetGoal>,
     /// Its policy.
+    #[serde(serialize_with = "json::text")]
     pub policy: Policy,
     /// Its copies, also those that come or leave in a move, in the order of their hosts.
     pub copies: Vec<CopyHealth>,
     /// Hosts of its read copies, which are among the [`Self::copies`].
     pub readers: Vec<NodeId>,
     /// Its hosts after the move that is under way. Empty without one.
+    #[serde(serialize_with = "json::unless_empty")]
     pub moving_to: Vec<NodeId>,
     /// Part of that move that is done, in percent.
     pub percent: u8,
     /// Findings on it, on its copies, and on their hosts.
     #[doc(hidden)]
+    #[serde(skip)]
     pub findings: Vec<Finding>,
     /// Fault that its commands or its state bring about on its copies.
     #[doc(hidden)]
+    #[serde(skip)]
     pub shared_fault: Option<Trouble>,
     /// Its voters, and during a joint change also the former ones.
+    #[serde(skip)]
     pub(super) voters: Vec<Vec<NodeId>>,
 }
 
@@ -100,22 +130,34 @@ pub struct Archived {
 }
 
 /// Health of one host.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct HostHealth {
     /// Its id.
     pub id: NodeId,
+    /// Its address for other hosts.
+    pub address: String,
+    /// Its address for clients.
+    pub client_address: String,
+    /// Release of its program. `None` if it names none, or is silent.
+    pub release: Option<String>,
+    /// Latest version of each kind of state machine that its program has. Empty while it is silent.
+    pub versions: BTreeMap<String, u16>,
     /// Its zone.
     pub zone: String,
     /// Its state in the catalog.
+    #[serde(serialize_with = "json::text")]
     pub state: HostState,
     /// `true` unless it has been silent for 3 s.
+    #[serde(rename = "heard")]
     pub is_heard: bool,
     /// Number of the logs that it serves.
     pub copies: usize,
     /// `true` while it passes its leads on before a planned stop.
+    #[serde(rename = "stopping")]
     pub is_stopping: bool,
     /// Hosts that it hears directly.
+    #[serde(skip)]
     pub(super) hears: BTreeSet<NodeId>,
 }
 

@@ -6,6 +6,7 @@ use std::collections::hash_map::{Entry, HashMap};
 
 use quorate_core::{NodeId, Policy, RoleKind, TypedStateMachine};
 
+use super::finding::Reader;
 use super::{Cause, Finding, Health, HostHealth, Hosts, Level, LogHealth, Subject, Trouble, View};
 use crate::catalog::{CopyId, Log, LogId};
 use crate::planner::Plan;
@@ -28,6 +29,7 @@ impl Health {
                 .members()
                 .map(|(id, host)| view.host_health(id, host))
                 .collect(),
+            kinds: view.kinds(),
             ..Self::default()
         };
         let of_logs = health.all().flat_map(|log| log.findings.iter().cloned());
@@ -93,7 +95,9 @@ impl Health {
 impl View<'_> {
     pub(crate) const fn finding(&self, about: Subject, cause: Cause, level: Level) -> Finding {
         let mut finding = Finding::of_server(about, cause, level);
-        finding.is_for_server = self.settings.is_embedded;
+        if !self.settings.is_embedded {
+            finding.reader = Reader::Library;
+        }
         finding
     }
 
@@ -101,8 +105,15 @@ impl View<'_> {
         let report = self.heard.report(id);
         let logs = self.catalog.all_logs();
         let own = logs.filter(|(_, log)| log.hosts.contains(&id) || log.readers.contains(&id));
+        let details = report.and_then(|report| report.details.as_ref());
         HostHealth {
             id,
+            address: host.record.address.clone(),
+            client_address: host.record.client_address.clone(),
+            release: details.and_then(|details| details.release.clone()),
+            versions: details
+                .map(|details| details.versions.clone())
+                .unwrap_or_default(),
             zone: host.record.zone.clone(),
             state: host.state,
             is_heard: report.is_some(),
@@ -127,7 +138,11 @@ impl View<'_> {
                 add(report.id, cause);
             }
             for (host, why) in report.waiting.clone() {
-                add(host, Cause::NotAdded { host, why });
+                let address = self
+                    .outsiders
+                    .get(&host)
+                    .map(|address| (*address).to_owned());
+                add(host, Cause::NotAdded { host, address, why });
             }
         }
         if let Some(cause) = self.waits_for {

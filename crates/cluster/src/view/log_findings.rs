@@ -7,7 +7,7 @@ use quorate_core::NodeId;
 use super::{Cause, Finding, Hosts, Level, LogHealth, Remedy, Standing, Trouble, Unmet, View};
 use crate::catalog::{ChangeState, CopyId, HostState, Log, sorted};
 use crate::planner::{Goal, Need, Plan};
-use crate::report::{Condition, Report};
+use crate::report::{Condition, CopyReport, Report};
 
 impl LogHealth {
     pub(super) fn of(view: &View<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> Self {
@@ -36,11 +36,14 @@ impl LogHealth {
         let bytes = sizes.max().unwrap_or(0);
         let rates = told.map(|report| report.notes.usage.commands_per_second);
         let reports = log.hosts.iter().filter_map(|host| view.heard.report(*host));
+        let lead = view.lead(copy, log);
         let health = Self {
             id: copy.log,
             name: log.name.clone(),
+            kind: log.kind.clone(),
+            version: lead.and_then(|(_, lead)| Some(lead?.version.max(1))),
             serves: outage.is_none(),
-            leader: view.lead(copy, log).map(|(host, _)| host),
+            leader: lead.map(|(host, _)| host),
             hosts: log.hosts.clone(),
             live_copies: view.live(copy, log),
             waiting_copies: reports.filter(|report| waits(view, report, copy)).count(),
@@ -98,6 +101,7 @@ impl Case<'_> {
                     .iter()
                     .any(|copy| copy.serves && copy.trouble.as_ref() == fault);
                 let cause = fault.filter(|_| is_cause).map(|fault| self.shared(fault));
+                let cause = cause.or_else(|| self.stopping_command(&outage.cause));
                 self.miss(cause.map_or(outage, |cause| Goal::Service.unmet(cause)));
             }
             if view.has_keepers {
@@ -153,6 +157,29 @@ impl Case<'_> {
         if !self.health.findings.iter().any(repeats) {
             self.health.findings.push(new);
         }
+    }
+
+    /// Returns the command that keeps a log down although only some copies have reached it. At the
+    /// level `all`, or with two copies, the others never learn that it is committed.
+    fn stopping_command(&self, outage: &Cause) -> Option<Cause> {
+        let lacks_copies = matches!(
+            outage,
+            Cause::NoQuorum { .. } | Cause::NoPrimary { .. } | Cause::Blocked { .. }
+        );
+        if !lacks_copies || self.copy == CopyId::CATALOG || self.view.settings.is_embedded {
+            return None;
+        }
+        // A silent host has a step of its own, which comes first.
+        let reports = self
+            .log
+            .hosts
+            .iter()
+            .map(|host| self.view.heard.copy(*host, self.copy));
+        let reports: Vec<_> = reports.collect::<Option<_>>()?;
+        let mut faults = reports.into_iter().filter_map(CopyReport::fault);
+        let fault =
+            faults.find(|fault| matches!(fault, Trouble::Halted { .. } | Trouble::Hangs))?;
+        Some(self.shared(&fault))
     }
 
     fn shared(&self, fault: &Trouble) -> Cause {

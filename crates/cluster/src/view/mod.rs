@@ -9,6 +9,8 @@
 //! | `judge.rs`, `log_findings.rs` | the findings of the cluster, and those of each log |
 //! | `blame.rs` | whether a fault is that of a copy or of its log |
 //! | `words.rs` | the words and the next step for each cause |
+//! | `step.rs` | the command of a console that takes a next step |
+//! | `json.rs` | the serialized form of the health |
 //! | `standing.rs` | whether a copy is live, catching up, stalled or silent |
 //! | `service.rs` | whether a log takes writes |
 //! | `stop.rs` | whether a host may stop |
@@ -23,12 +25,14 @@ mod compat;
 mod finding;
 mod first_log;
 mod health;
+pub(crate) mod json;
 mod judge;
 mod log_findings;
 mod programs;
 mod readiness;
 mod service;
 mod standing;
+mod step;
 mod stop;
 #[cfg(test)]
 mod tests;
@@ -46,9 +50,10 @@ pub(crate) use self::blame::Blame;
 pub use self::finding::{Cause, Finding, Hosts, Level, Subject};
 pub(crate) use self::finding::{Remedy, Unmet};
 pub use self::first_log::{FirstLog, FirstLogTracker, MemberReport};
-pub use self::health::{Archived, Health, HostHealth, LogHealth};
+pub use self::health::{Archived, Health, HostHealth, KindHealth, LogHealth};
 pub use self::readiness::{CopyReadiness, Excuse, Recovery};
 pub use self::standing::{CopyHealth, Standing};
+pub use self::step::CommandLine;
 use self::thresholds::SILENCE;
 pub use self::trouble::Trouble;
 pub(crate) use self::trouble::Troubles;
@@ -85,6 +90,8 @@ pub(crate) struct View<'a> {
     pub(crate) is_empty_host: bool,
     /// Reason for which this host has no confirmed catalog.
     pub(crate) waits_for: Option<&'a Cause>,
+    /// Addresses of the hosts that call this one, and are no members.
+    pub(crate) outsiders: BTreeMap<NodeId, &'a str>,
 }
 
 impl<'a> View<'a> {
@@ -127,6 +134,7 @@ impl<'a> View<'a> {
             has_keepers: true,
             is_empty_host: false,
             waits_for: None,
+            outsiders: BTreeMap::new(),
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_core::{NodeId, ReadLevel};
 
-use super::{Cause, Hosts, View};
+use super::{Cause, Hosts, KindHealth, View};
 use crate::report::Report;
 
 impl Report {
@@ -31,6 +31,29 @@ impl View<'_> {
             .map(|(host, _)| host)
             .filter(lacks)
             .collect()
+    }
+
+    /// Returns the kinds that any running host knows.
+    pub(super) fn kinds(&self) -> Vec<KindHealth> {
+        let mut latest = BTreeMap::<_, u16>::new();
+        let reports = self.heard.reports();
+        for details in reports.filter_map(|report| report.details.as_ref()) {
+            for (kind, version) in &details.versions {
+                let known = latest.entry(kind).or_default();
+                *known = (*known).max(*version);
+            }
+        }
+        let describe = |(kind, latest): (&String, u16)| {
+            let version = self.catalog.version_of(kind).max(1);
+            let is_due = latest > version && self.hosts_without(kind, latest).is_empty();
+            KindHealth {
+                name: kind.clone(),
+                version,
+                latest_version: latest,
+                switch_due: is_due.then_some(latest),
+            }
+        };
+        latest.into_iter().map(describe).collect()
     }
 
     /// Names the running hosts that lack a version which is in force.

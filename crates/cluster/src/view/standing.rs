@@ -3,6 +3,7 @@
 use std::fmt;
 
 use quorate_core::NodeId;
+use serde::Serialize;
 
 use super::{Cause, Trouble, View};
 use crate::catalog::{CopyId, Log};
@@ -35,7 +36,7 @@ impl fmt::Display for Standing {
 }
 
 /// Health of one copy of a log.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct CopyHealth {
     /// Its host.
@@ -45,14 +46,18 @@ pub struct CopyHealth {
     /// Sentence that explains the standing. Empty for a live copy.
     pub why: String,
     /// `true` if it takes the requests of clients. They may have to wait unless it is live.
+    #[serde(skip)]
     pub serves: bool,
     /// `true` if it has applied all that was committed when it opened, and goes on applying.
     #[doc(hidden)]
+    #[serde(skip)]
     pub applies: bool,
     /// Reason for which it is not live.
     #[doc(hidden)]
+    #[serde(skip)]
     pub trouble: Option<Trouble>,
     /// `true` if it takes part in commits. It does so also after its state machine has panicked.
+    #[serde(skip)]
     pub(super) stores: bool,
 }
 

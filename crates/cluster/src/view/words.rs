@@ -7,6 +7,7 @@ use std::fmt;
 
 use quorate_core::{Policy, Protocol, WriteAck};
 
+use super::finding::Reader;
 use super::thresholds::STALL;
 use super::{Cause, Finding, Hosts, Remedy, Trouble};
 use crate::LogId;
@@ -22,14 +23,18 @@ struct Words {
     step: Option<String>,
     /// The step with the server's flags and commands, where that differs.
     server: Option<String>,
+    /// The same for a console. `step.rs` has the commands.
+    console: Option<String>,
 }
 
-/// Makes a method from rows of the form `pattern => name, what, step: …, server: …;`.
+/// Makes a method from rows of the form `pattern => name, what, step: …, server: …,
+/// console: …;`.
 macro_rules! table {
     (impl $type:ident($($argument:ident: $kind:ty),*);
      $(rows $inner:pat => $rows:expr;)* ---
      $($row:pat $(if $guard:expr)? => $name:literal, $what:literal
-        $(, step: $step:literal $(, server: $server:literal)?)?;)*) => {
+        $(, step: $step:literal $(, server: $server:literal)?
+            $(, console: $console:literal)?)?;)*) => {
         impl $type {
             const NAMES: &[&str] = &[$($name),*];
 
@@ -41,6 +46,7 @@ macro_rules! table {
                         what: format!($what),
                         step: table!(@text $($step)?),
                         server: table!(@text $($($server)?)?),
+                        console: table!(@text $($($console)?)?),
                     },)*
                 }
             }
@@ -61,7 +67,11 @@ table! {
         server: "if that reason is a full disk, add space, and if it is a damaged file, wait for \
                  the repair. Otherwise correct the state machine so that it applies this command, \
                  and restart {hosts} with it, never two at once. Keep the directories: no data is \
-                 lost";
+                 lost",
+        console: "if that reason is a full disk, add space, and if it is a damaged file, wait for \
+                  the repair. Otherwise skip the command, which first shows it. Or restart {hosts} \
+                  with a corrected release, never two at once. Keep the directories: no data is \
+                  lost";
     Self::Halted { why, .. } => "halted", "the copy on {hosts} has failed: {why}",
         step: "if that reason is a full disk, add space, and if it is a damaged file, wait for the \
                repair. Otherwise restart {hosts} with a program that applies this command";
@@ -72,7 +82,9 @@ table! {
                shows it, and can restore the log without it. Or correct the state machine, and \
                kill and restart {hosts} with it, never two at once",
         server: "wait if the command is only slow. Otherwise correct the state machine, and kill \
-                 and restart {hosts} with it, never two at once";
+                 and restart {hosts} with it, never two at once",
+        console: "wait if the command is only slow. Otherwise skip it, which first shows it. Or \
+                  kill and restart {hosts} with a corrected release, never two at once";
     Self::Hangs => "hangs",
         "the copy on {hosts} has applied no command for over {STALL:?}: its state machine hangs, \
          or is very slow",
@@ -90,7 +102,10 @@ table! {
         "the copy on {hosts} does not serve: it has run commands of {former} again with {present}, \
          and no copy has confirmed the result",
         step: "if that lasts, start {hosts} with {former}, and stop it cleanly before the update. \
-               Or accept that old writes may have other results, with `accept_build({present:?})`";
+               Or accept that old writes may have other results, with `accept_build({present:?})`",
+        console: "if that lasts, start {hosts} with {former}, and stop it cleanly before the \
+                  update. Or accept that old writes may have other results, with the setting \
+                  accept-build = {present:?}";
     Self::BuildChanged { former, present } => "build_changed",
         "the copy on {hosts} takes complete snapshots, as {present} has replaced {former}",
         step: "wait until {hosts} has taken them, before you stop another host";
@@ -99,18 +114,20 @@ table! {
         step: "set `MAY_BE_SLOW` in the machine {kind:?}";
     Self::ArchiveBehind { seconds, why } => "archive_behind",
         "its archive is over {seconds} s behind on {hosts}: {why}",
-        step: "check that {hosts} can write to the store of the archive, and quickly enough";
+        step: "check that {hosts} can list, read and write the store, and quickly enough";
     Self::StoreBehind { seconds, why } => "archive_behind",
         "the archive is over {seconds} s behind on {hosts}: {why}",
-        step: "check that {hosts} can write to the store of the archive, and quickly enough";
+        step: "check that {hosts} can list, read and write the store, and quickly enough";
     Self::ArchiveConflict(why) => "archive_conflict", "{hosts} cannot rely on the archive: {why}",
         step: "delete nothing in the store. If a host lacks its mount or has another setting, \
-               correct that. If disks were set back or cloned, restart the hosts of that cluster \
-               with another directory or prefix";
+               correct that. If disks were set back or cloned, restart the hosts with an archive in \
+               another place, and keep the former for restores";
     Self::ArchiveDamaged(why) => "archive_damaged",
         "{hosts} has found that its archive has lost objects: {why}",
         step: "see that no rule or program deletes in the store. The cluster uploads the present \
-               state again, and `Archive::verify` names the moments that are left";
+               state again, and `Archive::verify` names the moments that are left",
+        console: "see that no rule or program deletes in the store. The cluster uploads the \
+                  present state again. Verify the archive to see the moments that are left";
     Self::LogTimeAhead { minutes } => "log_time_ahead",
         "its log time is over {minutes} minutes ahead of the clock of {hosts} or of the catalog",
         step: "check the clocks of all hosts. Until log time has slowed down to them, restore this \
@@ -124,7 +141,8 @@ table! {
         step: "check that {hosts} may write large objects to the store, and delete there";
     Self::NoArchive => "no_archive",
         "it is not archived, because its leader on {hosts} has no archive",
-        step: "set `ClusterConfig::archive` on {hosts}";
+        step: "set `ClusterConfig::archive` on {hosts}",
+        console: "restart {hosts} with the setting archive";
     Self::Undecodable => "undecodable",
         "it cannot save its state on {hosts}, because the type does not decode what it has encoded",
         step: "correct the serde attributes of the state, and restart {hosts} with that program";
@@ -225,7 +243,10 @@ table! {
                discards the writes that only the lost copies had",
         server: "keep the directory of {kept}, which has the remaining data. Unless {empty} can \
                  get the former disks back, rescue the log: stop {kept}, save it with quorate-kv \
-                 recover, then use restore --replace-shard {log}";
+                 recover, then use restore --replace-shard {log}",
+        console: "keep the directory of {kept}, which has the remaining data. Unless {empty} can \
+                  get the former disks back: stop {kept}, rescue its logs, start it again, and \
+                  restore this log. That discards the writes that only the lost copies had";
     Self::CatalogLost { needed, present, empty, kept } => "quorum_lost",
         "it needs {needed} live copies, and has {present}. Too many copies have lost data to catch \
          up, on {empty}",
@@ -237,12 +258,18 @@ table! {
                  get the former disks back, rescue the log into a new cluster: stop all hosts, and \
                  save each data set with quorate-kv recover --database on {kept}. Use quorate-kv \
                  restore on new directories for database 0, then create each other data set, and \
-                 fill it with quorate-kv load";
+                 fill it with quorate-kv load",
+        console: "keep the directory of {kept}, which has the remaining data. Unless {empty} can \
+                  get the former disks back: stop all hosts, rescue the logs, move the directories \
+                  of all hosts aside, start the hosts, and restore all logs. That discards the \
+                  writes that only the lost copies had";
     Self::AllCopiesLost { needed, empty } => "quorum_lost",
         "it needs {needed} live copies, and has 0. Too many copies have lost data to catch up, on \
          {empty}",
         step: "unless {empty} can get the former disks back, restore a backup, or rescue the log \
-               from the files that are left";
+               from the files that are left",
+        console: "unless {empty} can get the former disks back, restore the log. That discards the \
+                  writes that were not archived";
     Self::Blocked { leader } => "blocked",
         "host {leader} leads it, but too few copies store its entries",
         step: "check the links of host {leader}, and the disks of the log's hosts";
@@ -321,8 +348,9 @@ table! {
         "a thread of host {host} still runs a command of a log that was dropped or replaced",
         step: "kill and restart host {host} once it is ok to stop, as a shutdown would wait for \
                that thread";
-    Self::NotAdded { host, why } => "not_added", "host {host} waits to be added: {why}",
-        step: "remove that cause, or stop host {host}";
+    Self::NotAdded { host, why, .. } => "not_added", "host {host} waits to be added: {why}",
+        step: "remove that cause, or stop host {host}",
+        console: "add host {host} if it belongs to this cluster, or else stop it";
     Self::Refusal { hosts, why } => "refusal", "on {hosts}: {why}",
         step: "compare the settings of {hosts} with those of the other side";
     Self::CutOffFromCatalog { host, leader } => "cut_off",
@@ -351,6 +379,8 @@ table! {
     Self::SwitchWaits { kind, version, hosts } => "switch_waits",
         "the switch of {kind:?} to version {version} waits until that runs on {hosts}",
         step: "update {hosts}";
+    Self::SwitchDue { kind, version } => "switch_due", "all hosts have version {version} of {kind:?}",
+        step: "switch to that version once you trust the release. Afterwards, no host can go back";
     Self::OlderRelease(hosts) => "older_release",
         "no version can be switched until Quorate is updated on {hosts}",
         step: "update {hosts}";
@@ -379,9 +409,11 @@ table! {
         "{need}. The last copy was undone: {why}",
         step: "remove that cause, and the cluster tries again";
     Self::HostGone(host) => "gone", "host {host} is silent and holds nothing",
-        step: "start host {host}, or order QUORATE REMOVE {host}";
+        step: "start host {host}, or order QUORATE REMOVE {host}",
+        console: "start host {host}, or remove it";
     Self::HostEmptied(host) => "drained", "host {host} is drained and empty",
-        step: "order QUORATE REMOVE {host}, or DRAIN {host} OFF";
+        step: "order QUORATE REMOVE {host}, or DRAIN {host} OFF",
+        console: "remove host {host}, or undrain it";
     Self::HostEmptying { host, is_leaving: true } => "drained",
         "host {host} is leaving, and still has copies or a vote";
     Self::HostEmptying { host, .. } => "drained",
@@ -453,8 +485,12 @@ impl Finding {
             shard => format!("QUORATE SHARD {shard}"),
         };
         let mut words = self.cause.words(log, &order);
-        let server = words.server.take().filter(|_| self.is_for_server);
-        words.step = server.or(words.step);
+        let own = match self.reader {
+            Reader::Library => None,
+            Reader::Server => words.server.take(),
+            Reader::Console => words.console.take(),
+        };
+        words.step = own.or(words.step);
         if let Some(remedy) = self.remedy.as_ref().map(Remedy::words) {
             words.what += &remedy.what;
             words.step = match (words.step, remedy.step) {

@@ -26,6 +26,18 @@ use crate::runtime::system::random;
 use crate::runtime::tasks::spawn_blocking_future;
 use crate::{ClientError, HistoryId, StartError, StoppedLogs, StoppedMember};
 
+/// Description of a [backup](Cluster::backup), from [`Cluster::describe_backup`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackupInfo {
+    /// Name of the log. `None` in the backups of older releases, and in those of a machine alone.
+    pub log: Option<String>,
+    /// Kind of its state machine.
+    pub kind: String,
+    /// Last log index in the state.
+    pub position: Position,
+}
+
 impl Cluster {
     /// Writes the state of a log to a file on this host, and returns the last log index in it.
     ///
@@ -137,6 +149,19 @@ impl Cluster {
         let written = write();
         folders::remove(&root);
         written
+    }
+
+    /// Checks a [backup](Self::backup), and says of which log it is. It blocks on the disk.
+    ///
+    /// # Errors
+    /// Those of the file system, and `InvalidData` for a damaged file.
+    pub fn describe_backup(path: &Path) -> io::Result<BackupInfo> {
+        let (head, _) = BackupFile::read(path)?;
+        Ok(BackupInfo {
+            log: head.log,
+            kind: head.kind,
+            position: head.position,
+        })
     }
 
     /// Passes the chunks of the snapshot in a [backup](Self::backup) to `read`, for example to convert

@@ -85,6 +85,13 @@ impl ClusterConfig {
         self
     }
 
+    /// Names the release of the program, such as `"1.4.0"`, in at most 128 bytes. The health of all
+    /// hosts shows it, and nothing else depends on it. Default: none.
+    pub fn release(mut self, release: impl Into<String>) -> Self {
+        self.settings.release = Some(release.into());
+        self
+    }
+
     /// Adds a kind of state machine. `empty` creates the state before the first command.
     ///
     /// The catalog stores the name `kind` with each log, so it must never change.
@@ -343,6 +350,8 @@ impl ClusterConfig {
             ));
         } else if self.kinds.0.contains_key("") {
             return Err("give each kind of machine a name".to_owned());
+        } else if self.settings.release.as_ref().map(String::len) > Some(Catalog::NAME_BYTES_MAX) {
+            return Err("name the release in at most 128 bytes".to_owned());
         }
         if !(30..=3_600_000).contains(&self.timing.election_timeout.as_millis()) {
             return Err("choose an election timeout from 30 ms to an hour".to_owned());

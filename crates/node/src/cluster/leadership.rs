@@ -16,6 +16,8 @@ use crate::{Leadership, Node};
 impl Cluster {
     /// Returns a channel that has `Some(fence)` while this host leads a log, and otherwise `None`.
     ///
+    /// For a task on each of many logs, use [`Self::on_each_led`].
+    ///
     /// It follows the log when that comes to this host or leaves it. It closes once the log is
     /// dropped or has begun anew, or this host has ended.
     ///
@@ -55,9 +57,21 @@ impl Cluster {
     }
 }
 
+impl View {
+    /// Returns the fence of a copy on host `own`, unless that copy must not act as the leader.
+    pub(super) fn candidate(&self, own: NodeId, id: CopyId) -> Option<&Arc<Fence>> {
+        let copy = self.serving.get(&id).filter(|copy| copy.takes_writes)?;
+        // A primary goes on leading without its quorum, and also once it has a successor.
+        let leader = self.health.log_with_id(id.log).and_then(|log| log.leader);
+        leader
+            .is_none_or(|leader| leader == own)
+            .then_some(&copy.fence)
+    }
+}
+
 /// The fence of one copy, which all its watchers share.
 pub(super) struct Fence {
-    node: Node<AnyMachine>,
+    pub(super) node: Node<AnyMachine>,
     last: Mutex<Option<(Epoch, Position)>>,
 }
 
@@ -68,7 +82,11 @@ impl Fence {
     }
 
     /// Returns the fence of a copy that has this `lead`, unless it loses that meanwhile.
-    async fn of(&self, lead: Leadership) -> Option<Position> {
+    pub(super) async fn of(&self, lead: Leadership) -> Option<Position> {
+        timeout(10 * READ_TIMEOUT, self.find(lead)).await.ok()?
+    }
+
+    async fn find(&self, lead: Leadership) -> Option<Position> {
         let mut last = self.last.lock().await;
         if let Some((_, fence)) = last.filter(|(epoch, _)| *epoch == lead.epoch) {
             return Some(fence);
@@ -121,14 +139,7 @@ async fn publish(
         let copy = {
             let view = views.borrow_and_update();
             view.catalog.log_of(id)?;
-            // A primary goes on leading without its quorum, and also once it has a successor.
-            let leader = view.health.log_with_id(log).and_then(|log| log.leader);
-            let is_replaced = leader.is_some_and(|leader| leader != own);
-            let serving = view
-                .serving
-                .get(&id)
-                .filter(|copy| copy.takes_writes && !is_replaced);
-            serving.map(|copy| Arc::clone(&copy.fence))
+            view.candidate(own, id).cloned()
         };
         let Some(copy) = copy else {
             set(sender, None);
@@ -141,11 +152,7 @@ async fn publish(
             set(sender, None);
         }
         if lead.role == RoleKind::Leader {
-            let fence = timeout(10 * READ_TIMEOUT, copy.of(lead))
-                .await
-                .ok()
-                .flatten();
-            set(sender, fence);
+            set(sender, copy.of(lead).await);
         }
         tokio::select! {
             changed = views.changed() => changed.ok()?,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_cluster::{Log, LogId, LogSpec, Order};
-use quorate_core::{RequestError, SessionId};
+use quorate_core::{Position, RequestError, SessionId};
 use tokio::time::{Instant, sleep};
 
 use super::kind::MachineType;
@@ -12,7 +12,7 @@ use super::view::{Named, RETRY_AFTER};
 use super::{Cluster, ClusterError, Pending};
 use crate::remote::Members;
 use crate::remote::messages::{Call, Lookup};
-use crate::{Client, ClientError, ClusterMachine};
+use crate::{Applied, Client, ClientError, ClusterMachine};
 
 impl Cluster {
     /// Creates a log, or finds the one with this name, and returns a client once it serves.
@@ -139,6 +139,28 @@ impl Cluster {
                 }
             }
         })
+    }
+
+    /// Returns a log index behind all writes to a log that were acknowledged before this call. It
+    /// adds an entry without effect to the log.
+    ///
+    /// # Errors
+    /// As [`Self::log`], and [`ClusterError::Log`] if the log takes no writes.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes no state.
+    pub async fn last_index(&self, name: &str) -> Result<Position, ClusterError> {
+        let touched: Pending<'_, _> = Box::pin(async {
+            let (id, _) = self.find(name).await?;
+            let members = self.members(name, id, Some(self.deadline())).await?;
+            self.touch(&members).await
+        });
+        Ok(touched.await?.position)
+    }
+
+    pub(super) async fn touch(&self, log: &Members) -> Result<Applied<Bytes>, ClusterError> {
+        let timeout = self.0.timeouts.patience;
+        Ok(log.ask(Call::Touch, Bytes::new(), timeout).await?)
     }
 
     /// Looks a name up in the newest catalog within reach. `None` if an older program has that, which

@@ -17,6 +17,7 @@ mod factory;
 mod http;
 mod kind;
 mod leadership;
+mod led;
 mod lookup;
 mod machine;
 mod on_disk;
@@ -29,18 +30,20 @@ mod typed;
 mod view;
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use quorate_cluster::{Catalog, CopyId, Health, HostRecord, ServiceTracker};
+use quorate_cluster::{Catalog, CopyId, Health, HostRecord, Keeper, ServiceTracker};
 use quorate_core::NodeId;
 use quorate_journal::JournalError;
 use quorate_transport::{ClientListener, Faults, Transport};
 use tokio::sync::watch;
 use tracing::Instrument;
 
+pub use self::backup::BackupInfo;
 pub use self::config::ClusterConfig;
 pub use self::error::ClusterError;
 pub use self::kind::LogContext;
+pub use self::led::Led;
 pub use self::on_disk::DiskMachine;
 pub use self::stops::{Skip, SkippedCommand};
 use self::stops::{StoppedCopies, Stops};
@@ -87,7 +90,8 @@ pub struct Cluster(Arc<Handle>);
 struct Handle {
     host: Host,
     record: HostRecord,
-
+    /// Start of each command line of its console.
+    console: OnceLock<String>,
     timeouts: SessionConfig,
     front: Arc<Front>,
     logs: Arc<Logs>,
@@ -164,6 +168,7 @@ impl Cluster {
         let handle = Handle {
             host: host.clone(),
             record,
+            console: OnceLock::new(),
             timeouts,
             front,
             #[cfg(all(feature = "metrics", feature = "tls"))]
@@ -239,6 +244,13 @@ impl Cluster {
         }
     }
 
+    /// Lets the health and the page of this host word their next steps for `quorate-console`, and
+    /// give each its [line to paste](crate::Finding::commands). `command` is the start of those
+    /// lines, such as `shop --dir /srv/shop`. Only the first call counts.
+    pub fn advise_console(&self, command: impl Into<String>) {
+        self.0.console.get_or_init(|| command.into());
+    }
+
     /// Waits until all logs serve and [are in place](Health::is_settled), however long that takes.
     ///
     /// # Errors
@@ -305,11 +317,19 @@ impl Cluster {
     }
 
     fn view(&self) -> Pending<'_, Arc<Health>> {
+        let look: fn(&Keeper) -> Arc<Health> = Keeper::view;
         #[cfg(feature = "archive")]
-        if self.0.archiver.is_some() {
-            return Box::pin(self.ask(|driver| archive::health_of(driver.keeper())));
-        }
-        Box::pin(self.ask(|driver| driver.keeper().view()))
+        let look = match self.0.archiver {
+            Some(_) => archive::health_of,
+            None => look,
+        };
+        Box::pin(async move {
+            let mut health = self.ask(move |driver| look(driver.keeper())).await?;
+            if let Some(console) = self.0.console.get() {
+                Arc::make_mut(&mut health).word_for_console(console);
+            }
+            Ok(health)
+        })
     }
 
     /// Runs `look` between two turns of the keeper.

@@ -130,6 +130,7 @@ async function largeAndBusyLogsComeFirst(health) {
 
 async function equalProblemsAreOne(health) {
   const halted = { cause: "halted", level: "down", host: null, next_step: "correct the program" };
+  halted.commands = [{ line: `shop skip '${HTML}'`, host: 3 }];
   const silent = { cause: "silent", level: "degraded", host: 2, next_step: "start host 2" };
   health.findings = [
     ...health.logs.slice(0, 20).map(({ id }) => ({ ...halted, log: id, what: `${HTML} at ${id}` })),
@@ -140,6 +141,7 @@ async function equalProblemsAreOne(health) {
   for (const text of ["host 2 is silent", silent.next_step, halted.next_step]) {
     assert.equal(await page.getByText(text).count(), 1, text);
   }
+  assert.equal(await page.locator("#troubles code").first().textContent(), halted.commands[0].line);
   await look("1000-problems");
   await page.getByRole("button", { name: /Likewise.*and 14 more/ }).click();
   await count("#logs tr", 20);

@@ -142,6 +142,16 @@ impl Archive {
         self
     }
 
+    /// Returns its store.
+    pub fn store(&self) -> Arc<dyn ObjectStore> {
+        Arc::clone(&self.store.0)
+    }
+
+    /// Returns the id of the cluster that it [reads](Self::of_cluster), if one is chosen.
+    pub const fn cluster(&self) -> Option<u64> {
+        self.cluster
+    }
+
     pub(super) fn check(&self) -> Result<(), String> {
         if !(Duration::from_millis(10)..=DAY).contains(&self.interval) {
             return Err("choose an `Archive::upload_every` from 10 ms to a day".to_owned());

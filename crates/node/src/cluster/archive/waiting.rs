@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use object_store::path::Path;
 use quorate_cluster::{Archived, Log, LogId, Trouble};
 use quorate_core::{Position, encode_command};
@@ -15,10 +14,8 @@ use super::upload::UploadRequest;
 use super::{Archive, ArchiveError};
 use crate::cluster::view::RETRY_AFTER;
 use crate::embedded::Program;
-use crate::remote::Members;
-use crate::remote::messages::Call;
 use crate::runtime::tasks::boxed;
-use crate::{Applied, Cluster, ClusterError};
+use crate::{Cluster, ClusterError};
 
 /// Longest time for which a drop waits for the archive.
 const DROP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -80,12 +77,6 @@ impl Cluster {
             Ok(position)
         })
         .await
-    }
-
-    pub(super) async fn touch(&self, log: &Members) -> Result<Applied<Bytes>, ClusterError> {
-        Ok(log
-            .ask(Call::Touch, Bytes::new(), self.0.timeouts.patience)
-            .await?)
     }
 
     pub(super) async fn until_archive_has(

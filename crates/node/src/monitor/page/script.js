@@ -158,7 +158,7 @@ function problemItem(findings) {
       if (names.length > 0) item.append(link(...names));
       item.append(element("p", "reason", equal[0].what));
     }
-    item.append(stepLine(step));
+    item.append(stepLine(step), ...commandLines(withStep.flat().slice(0, NAMES_SHOWN)));
   }
   if (rest.length > 0) item.append(link("Likewise: ", ...namesOf(rest)));
   return item;
@@ -166,6 +166,15 @@ function problemItem(findings) {
 
 function stepLine(step) {
   return element("p", "step", element("strong", "", "Next step: "), step);
+}
+
+/** Returns the lines to paste. A host without a console, or of an older release, has none. */
+function commandLines(findings) {
+  const commands = findings.flatMap((finding) => finding.commands ?? []);
+  return commands.map(({ line, host }) => {
+    const place = element("span", "faint", `on host ${host ?? health.host}: `);
+    return element("p", "command", place, element("code", "", line));
+  });
 }
 
 /** Returns the first names of the logs of these findings, and the number of the others. */
@@ -214,6 +223,19 @@ function stateOfHost(host, tally) {
   return { tone: "good", state: "up" };
 }
 
+function programOf({ address, release, versions }) {
+  const known = Object.entries(versions ?? {}).map(([kind, version]) => `${kind} v${version}`);
+  return [address, release && `release ${release}`, ...known].filter(Boolean);
+}
+
+/** Says for each kind of state machine which version is in force, and what a switch waits for. */
+function kindItem({ name, version, latest_version, switch_due }) {
+  let rest = "";
+  if (switch_due) rest = `. A switch to version ${switch_due} is due`;
+  else if (latest_version > version) rest = `. Only some hosts have version ${latest_version}`;
+  return element("li", "", element("bdi", "name", name), `: version ${version} is in force${rest}`);
+}
+
 function hostCard(host, tally) {
   const { tone, state } = stateOfHost(host, tally);
   const facts = [counted(tally.copies, "copy", "copies"), `leads ${number(tally.leads)}`];
@@ -228,6 +250,7 @@ function hostCard(host, tally) {
     element("strong", "", `Host ${host.id}`),
     element("span", "state", state),
     element("span", "faint", facts.join(" · ")),
+    element("span", "faint program", programOf(host).join(" · ")),
   );
   card.setAttribute("aria-pressed", isChosen);
   return card;
@@ -280,8 +303,21 @@ function passesFilter(log) {
   return isOnHost || chosenFindings(log).length > 0;
 }
 
+function factsOf({ kind, version, archived }) {
+  const facts = kind ? [version ? `${kind} v${version}` : kind] : [];
+  if (archived?.index > 0) {
+    const behind = archived.behind_seconds > 0 ? `, ${number(archived.behind_seconds)} s behind` : "";
+    facts.push(`archived to index ${archived.index}${behind}`);
+  }
+  return facts;
+}
+
 function logRow(log) {
-  const lines = ({ what, next_step }) => [element("p", "reason faint", what), stepLine(next_step)];
+  const lines = (finding) => [
+    element("p", "reason faint", finding.what),
+    stepLine(finding.next_step),
+    ...commandLines([finding]),
+  ];
   const reasons = chosenFindings(log).flatMap(lines);
   const chips = log.copies.map((copy) => copyChip(log, copy));
   const count = element("span", "count faint", ` ${log.live_copies} of ${log.wanted_copies}`);
@@ -293,7 +329,7 @@ function logRow(log) {
     element("td", "", element("bdi", "name", log.name), mark, ...reasons),
     element("td", "state", log.state),
     element("td", "copies", ...chips, count),
-    element("td", "policy faint", log.policy),
+    element("td", "policy faint", log.policy, ...factsOf(log).map((fact) => element("p", "", fact))),
     element("td", "size faint", size(log.bytes)),
     element("td", "rate faint", `${number(log.commands_per_second)}/s`),
   );
@@ -302,7 +338,7 @@ function logRow(log) {
 function renderLogs() {
   const sought = byId("search").value.trim().toLowerCase();
   const reasons = (log) => [...log.unmet, ...log.findings].map(({ why, what }) => why ?? what);
-  const texts = (log) => [log.name, log.policy, ...reasons(log)];
+  const texts = (log) => [log.name, log.kind ?? "", log.policy, ...reasons(log)];
   const found = logs
     .filter(passesFilter)
     .filter((log) => !byId("unmet").checked || log.unmet.length > 0)
@@ -326,6 +362,7 @@ function render() {
   renderSummary();
   renderFindings();
   renderHosts();
+  fillList("kinds", health.kinds ?? [], kindItem);
   fillList("moves", logs.filter((log) => log.moving_to), moveItem);
   renderLogs();
   document.querySelector("main").hidden = false;
