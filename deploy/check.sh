@@ -12,6 +12,9 @@ trap 'rm -rf "$work"' EXIT
 sed "s|/usr/local/bin/quorate-kv|$server|" quorate.service >"$work/quorate.service"
 said=$(systemd-analyze verify --man=no --recursive-errors=no "$work/quorate.service" 2>&1) && [ -z "$said" ] || { echo "$said"; exit 1; }
 
+sed "s|/usr/local/bin/jobq|$server|" ../crates/jobs/deploy/jobq.service >"$work/jobq.service"
+said=$(systemd-analyze verify --man=no --recursive-errors=no "$work/jobq.service" 2>&1) && [ -z "$said" ] || { echo "$said"; exit 1; }
+
 grep -q '^ExecReload=.* -HUP $MAINPID$' quorate.service
 
 # The unit provides each key that the settings name, and also starts without it.
@@ -36,7 +39,7 @@ promtool test rules alerts-test.yaml
 
 python3 -m venv "$work/python"
 "$work/python/bin/pip" -q install --no-compile kubernetes-validate==1.37.0
-"$work/python/bin/kubernetes-validate" --strict kubernetes.yaml
+"$work/python/bin/kubernetes-validate" --strict kubernetes.yaml ../crates/jobs/deploy/kubernetes.yaml
 
 # The settings are taken, but this member is alone and on loopback: it must not dial the hosts that the example names.
 sed -e "s|/var/lib/quorate|$work|; s|0.0.0.0:1[78]001|127.0.0.1:0|; s|^seeds = .*|seeds = \"1=127.0.0.1:1\"|" \

@@ -25,6 +25,7 @@ const NODE_ON_RAFT: Names = &["quorate-cluster", "quorate-core", "quorate-node",
 const TOOLS: Names = &[
     "quorate-benches",
     "quorate-fixtures",
+    "quorate-jobs",
     "quorate-lab",
     "quorate-load",
     "quorate-netsim",
@@ -85,7 +86,9 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
             &[],
         ),
         // They use only what any other program has.
-        "quorate-tutorial" | "quorate-sqlite" | "quorate-s3-test" => (&["quorate"], &[]),
+        "quorate-sqlite" | "quorate-s3-test" => (&["quorate"], &[]),
+        "quorate-console" => (&["quorate"], &["quorate-sqlite"]),
+        "quorate-tutorial" | "quorate-jobs" => (&["quorate", "quorate-console"], &[]),
         "quorate-fixtures" => (&[], NODE_ON_RAFT),
         // Its tests also start single nodes.
         "quorate-runtime-sim" => (&["quorate"], NODE_ON_RAFT),

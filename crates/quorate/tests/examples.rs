@@ -15,8 +15,6 @@ mod client;
 mod hosts;
 #[path = "../examples/http.rs"]
 mod http;
-#[path = "../examples/jobs/main.rs"]
-mod jobs;
 #[path = "../examples/ledger.rs"]
 mod ledger;
 #[path = "../examples/members.rs"]
@@ -35,12 +33,6 @@ mod shards;
 #[test]
 fn a_client_that_is_no_member_calls_a_cluster() {
     client::main().unwrap();
-}
-
-#[test]
-#[ignore = "long: `cargo xtask long-tests` runs it"]
-fn a_job_queue_survives_an_upgrade_a_lost_disk_and_a_move() {
-    jobs::main().unwrap();
 }
 
 #[test]

@@ -106,6 +106,10 @@ impl<'a> Row<'a> {
 }
 
 /// Returns `true` if `V` makes a type that is bound as one value, but would also take a whole row.
+#[allow(
+    clippy::extra_unused_type_parameters,
+    reason = "only optional features have such types"
+)]
 fn is_one_value<'de, V: Visitor<'de>>() -> bool {
     #[cfg(feature = "serde_json")]
     if crate::conversions::makes::<V, serde_json::Value>() {

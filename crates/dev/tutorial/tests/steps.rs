@@ -1,119 +1,112 @@
 //! Follows `docs/library/tutorial.md` step by step, with a process for each host.
+#![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Lines, Write};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use quorate_fixtures::ports::reserved_address;
 
 const PAGE: &str = include_str!("../../../../docs/library/tutorial.md");
 
-/// Terminal in which a host runs. Dropping it kills the process.
-struct Terminal {
-    process: Child,
-    output: Lines<BufReader<ChildStdout>>,
-}
+/// Process of a host. Dropping it kills that.
+struct Host(Child);
 
-impl Terminal {
-    fn read_line(&mut self) -> String {
-        self.output.next().expect("the host runs").unwrap()
-    }
-
-    fn type_line(&mut self, line: &str) {
-        writeln!(self.process.stdin.as_mut().unwrap(), "{line}").unwrap();
-    }
-
-    /// Types a line, and expects the answer that the page shows below it.
-    fn expect(&mut self, line: &str, answer: &str) {
-        let shown = format!("\n> {line}\n{answer}\n");
-        assert!(PAGE.contains(&shown), "the page lacks {shown}");
-        self.type_line(line);
-        assert_eq!(self.read_line(), answer);
-    }
-
-    /// Repeats `status`, as the reader does, until the answer has all `parts`. Returns that answer.
-    fn until_status(&mut self, parts: &[&str]) -> String {
-        let deadline = Instant::now() + Duration::from_secs(120);
-        loop {
-            // A status has any number of lines, so the answer to an unknown order marks its end.
-            self.type_line("status\n?");
-            let lines = std::iter::repeat_with(|| self.read_line());
-            let lines: Vec<_> = lines.take_while(|it| !it.starts_with("error:")).collect();
-            let status = lines.join("\n");
-            if parts.iter().all(|part| status.contains(part)) {
-                return status;
-            }
-            assert!(Instant::now() < deadline, "no {parts:?} in:\n{status}");
-            std::thread::sleep(Duration::from_millis(100));
-        }
-    }
-}
-
-impl Drop for Terminal {
+impl Drop for Host {
     fn drop(&mut self) {
-        let _ = self.process.kill().and_then(|()| self.process.wait());
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+fn counter(dir: &Path, line: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-tutorial"));
+    command.args(line.split(' ')).current_dir(dir);
+    command
+}
+
+fn output(dir: &Path, line: &str) -> String {
+    let output = counter(dir, line).stderr(Stdio::inherit()).output();
+    String::from_utf8(output.unwrap().stdout).unwrap()
+}
+
+/// Repeats a command, as the reader does, until its output has this `part`.
+fn until(dir: &Path, line: &str, part: &str) {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while !output(dir, line).contains(part) {
+        assert!(Instant::now() < deadline, "no {part:?} from {line}");
+        std::thread::sleep(Duration::from_millis(200));
     }
 }
 
 #[test]
 #[ignore = "long: `cargo xtask long-tests` runs it"]
 fn the_tutorial_works_as_written() {
-    const WHOLE: [&str; 2] = ["3 of 3 copies", "health: ok"];
-    let dir = tempfile::tempdir().unwrap();
-    let seeds = [(); 3].map(|()| reserved_address()).join(",");
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path();
+    let seeds = [1, 2, 3].map(|id| format!("{id}={}", reserved_address()));
     let start = |id: u64| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-tutorial"));
-        command.arg(id.to_string()).env("SEEDS", &seeds);
-        command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut process = command.current_dir(dir.path()).spawn().unwrap();
-        let output = BufReader::new(process.stdout.take().unwrap()).lines();
-        let mut terminal = Terminal { process, output };
-        assert_eq!(terminal.read_line(), format!("host {id} is running"));
-        terminal
+        let line = format!("run --id {id} --dir data-{id}");
+        assert!(PAGE.contains(&line));
+        let mut host = counter(dir, &line);
+        host.env("QUORATE_SEEDS", seeds.join(","))
+            .stderr(Stdio::null());
+        let host = Host(host.spawn().unwrap());
+        until(dir, &format!("--dir data-{id} status"), "sees it");
+        host
+    };
+    // Each command of the page that has an answer below it, with the host that may stand for host 2.
+    let lines = PAGE.lines().zip(PAGE.lines().skip(1));
+    let mut steps = lines
+        .filter_map(|(line, answer)| Some((line.strip_prefix("$ counter --dir data-")?, answer)));
+    let mut follow = |count: usize, host: Option<u64>| {
+        for _ in 0..count {
+            let (line, answer) = steps.next().unwrap();
+            let line = host.map_or(line.to_owned(), |host| format!("{host}{}", &line[1..]));
+            assert_eq!(
+                output(dir, &format!("--dir data-{line}")).trim_end(),
+                answer,
+                "{line}"
+            );
+        }
     };
     let mut hosts = BTreeMap::from([1, 2, 3].map(|id| (id, start(id))));
-    let [one, two, three] = hosts
-        .values_mut()
-        .collect::<Vec<_>>()
-        .try_into()
-        .ok()
-        .unwrap();
-    one.expect("create visits", "done");
-    two.expect("add visits 5", "visits is 5");
-    three.expect("get visits", "visits is 5");
+    follow(3, None);
 
     // Kill the leader.
-    let status = one.until_status(&WHOLE);
-    let leads = |id: &u64| status.contains(&format!("leader {id}"));
-    let leader = (1..=3).find(leads).unwrap();
+    output(dir, "--dir data-1 wait");
+    let logs = output(dir, "--dir data-1 logs --json");
+    let leader = (1..=3)
+        .find(|id| logs.contains(&format!("\"leader\":{id}")))
+        .unwrap();
     hosts.remove(&leader);
-    let other = hosts.values_mut().next().unwrap();
-    other.expect("add visits 2", "visits is 7");
-    other.until_status(&["2 of 3 copies", &format!("host {leader} is silent")]);
-    let back = hosts.entry(leader).or_insert_with(|| start(leader));
-    back.expect("get visits", "visits is 7");
-    back.until_status(&WHOLE);
+    let other = leader % 3 + 1;
+    follow(1, Some(other));
+    until(
+        dir,
+        &format!("--dir data-{other} status"),
+        &format!("host {leader} is silent"),
+    );
+    hosts.insert(leader, start(leader));
 
     // Lose a disk.
+    follow(1, None);
     hosts.remove(&2);
-    std::fs::remove_dir_all(dir.path().join("data-2")).unwrap();
-    let empty = hosts.entry(2).or_insert_with(|| start(2));
-    empty.expect("get visits", "visits is 7");
-    empty.until_status(&WHOLE);
+    std::fs::remove_dir_all(dir.join("data-2")).unwrap();
+    hosts.insert(2, start(2));
+    follow(2, None);
 
     // Add a host, and remove another.
-    let mut new = start(4);
-    new.expect("add visits 1", "visits is 8");
-    new.until_status(&["hosts: [1, 2, 3, 4]"]);
-    new.expect("remove 3", "done");
-    new.until_status(&["hosts: [1, 2, 4]", "on [1, 2, 4]", "health: ok"]);
-    let end = hosts.remove(&3).unwrap().process.wait().unwrap();
-    assert_eq!(end.code(), Some(77));
+    hosts.insert(4, start(4));
+    follow(3, None);
+    assert_eq!(
+        hosts.get_mut(&3).unwrap().0.wait().unwrap().code(),
+        Some(77)
+    );
 
     // Change a policy.
-    new.expect("policy visits paxos/pull", "done");
-    new.expect("add visits 1", "visits is 9");
-    new.until_status(&["visits: paxos/pull/"]);
+    follow(2, None);
+    assert!(output(dir, "--dir data-4 logs").contains("paxos/pull/"));
+    assert_eq!(steps.next(), None);
 }

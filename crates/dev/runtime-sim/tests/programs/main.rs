@@ -9,18 +9,18 @@ mod files;
 mod founders;
 mod full_disks;
 mod hosts;
-#[path = "../../../../quorate/examples/jobs/simulated.rs"]
-mod jobs;
+#[path = "../../../../jobs/src"]
+mod jobs {
+    mod outbox;
+    mod queue;
+    mod simulated;
+}
+mod led;
 mod links;
 mod managed;
 mod members;
 mod process;
-#[path = "../../../../quorate/examples/jobs/queue.rs"]
 mod queue;
-#[path = "../../../../quorate/examples/jobs/queue_v1.rs"]
-mod queue_v1;
 mod stopped_logs;
-#[path = "../../../../quorate/examples/jobs/sweeper.rs"]
-mod sweeper;
 
 use quorate::simulation::Outcome as Result;

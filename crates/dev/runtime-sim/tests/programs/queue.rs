@@ -1,27 +1,36 @@
-//! Version 1 of the queue, as it was before the upgrade. A real program would have only one version.
+//! A small queue in version 2, for the tests that need a machine with versions.
 
 use std::collections::BTreeMap;
 
 use quorate::{ApplyContext, Encoding, Queryable, Timestamp, TypedStateMachine};
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Queue {
-    jobs: BTreeMap<u64, Option<Timestamp>>,
+    /// Jobs by the log index of their `Put`, with the end of their lease if a worker has them.
+    pub(crate) jobs: BTreeMap<u64, Option<Timestamp>>,
+    /// New in version 2. `None` until the switch.
+    #[serde(default)]
+    pub(crate) takes: Option<u64>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Command {
     Put,
     Take,
     Done(u64),
+    /// Returns a job whose lease has ended to the queue.
     Sweep,
+    /// New in version 2.
+    Cancel(u64),
 }
 
 impl TypedStateMachine for Queue {
     type Command = Command;
+    /// The job concerned, if there is one.
     type Reply = Option<u64>;
 
+    const VERSION: u16 = 2;
     const ENCODING: Encoding = Encoding::Cbor;
     const COMPARED: bool = true;
 
@@ -30,21 +39,37 @@ impl TypedStateMachine for Queue {
             Command::Put => (at.position.0, None),
             Command::Take => {
                 let (&job, _) = self.jobs.iter().find(|(_, lease)| lease.is_none())?;
+                self.takes = self.takes.map(|takes| takes + 1);
                 (job, Some(at.time.plus_millis(300)))
             }
             Command::Sweep => {
                 let has_ended = |lease: &Option<_>| lease.is_some_and(|end| end <= at.time);
                 (*self.jobs.iter().find(|job| has_ended(job.1))?.0, None)
             }
-            Command::Done(job) => return self.jobs.remove(&job).map(|_| job),
+            Command::Done(job) | Command::Cancel(job) => {
+                return self.jobs.remove(&job).map(|_| job);
+            }
         };
         self.jobs.insert(job, lease);
         Some(job)
+    }
+
+    fn version_in_force(&self) -> u16 {
+        if self.takes.is_some() { 2 } else { 1 }
+    }
+
+    fn on_switch(&mut self, _: ApplyContext, _: u16) {
+        self.takes = Some(0);
+    }
+
+    fn version_of(command: &Command) -> u16 {
+        1 + u16::from(matches!(command, Command::Cancel(_)))
     }
 }
 
 impl Queryable for Queue {
     type Query = ();
+    /// Number of jobs that wait for a worker.
     type Answer = usize;
 
     fn query(&self, (): ()) -> usize {

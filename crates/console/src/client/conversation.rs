@@ -1,0 +1,58 @@
+//! The console's answers to the frames of a host.
+
+use std::path::Path;
+use std::sync::atomic::Ordering;
+
+use super::Client;
+use crate::Result;
+use crate::link::{Frame, Link};
+
+/// The only files that a command lets the host read or write.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Files<'a> {
+    pub(super) sent: Option<&'a Path>,
+    pub(super) received: Option<&'a Path>,
+}
+
+impl Client<'_> {
+    /// Shows what the host says, and answers it. Returns the first frame that needs no answer.
+    pub(super) async fn converse(&mut self, link: &mut Link, files: Files<'_>) -> Result<Frame> {
+        loop {
+            match (link.next().await?, files) {
+                (Frame::Output(text), _) => self.terminal.print(&text)?,
+                (Frame::Note(note), _) => self.terminal.note(&note),
+                (Frame::Begun, _) => self.exposed.has_begun.store(true, Ordering::Relaxed),
+                (Frame::Question, _) => {
+                    let is_confirmed = self.ask_operator().await;
+                    link.peer.send(&Frame::Answer(is_confirmed)).await?;
+                }
+                (
+                    Frame::SendFile,
+                    Files {
+                        sent: Some(path), ..
+                    },
+                ) => link.peer.send_file(path).await?,
+                (
+                    Frame::Data(first),
+                    Files {
+                        received: Some(path),
+                        ..
+                    },
+                ) => link.receive_file(first, path).await?,
+                (last, _) => return Ok(last),
+            }
+        }
+    }
+
+    async fn ask_operator(&mut self) -> bool {
+        // A script's input is meant for something else.
+        let Some(read) = self.terminal.answer else {
+            self.terminal
+                .note("There is no terminal to confirm that: add --yes.");
+            return false;
+        };
+        self.terminal.prompt("Type yes to go on: ");
+        let answer = tokio::task::spawn_blocking(read).await;
+        answer.is_ok_and(|answer| answer.trim().eq_ignore_ascii_case("yes"))
+    }
+}

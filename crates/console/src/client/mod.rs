@@ -1,0 +1,252 @@
+//! The console's own process. It opens all files, and builds all past states.
+//!
+//! A host under systemd cannot see the operator's paths, and a replay of old commands may end its
+//! process. Everything else goes to the host as words.
+
+mod conversation;
+mod past;
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use quorate::Cluster;
+use tempfile::TempDir;
+use tokio::time::{Instant, sleep};
+
+use crate::arguments::{Backup, Call, Command, Global, Restore, Words, program};
+use crate::failure::{Failure, UNKNOWN};
+use crate::link::{Frame, Link, lock};
+use crate::machines::Look;
+use crate::output::{Terminal, size};
+use crate::store::{self, Lent};
+use crate::{Console, Result, socket};
+
+use self::conversation::Files;
+
+/// Time for which `wait` looks for a host that is starting.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+const INTERRUPTED: i32 = 130;
+
+struct Client<'a> {
+    console: &'a Console,
+    global: &'a Global,
+    /// The archive that the settings name.
+    archive: Option<String>,
+    terminal: &'a mut Terminal,
+    /// Connections through which it reads the host's archive.
+    lenders: Vec<Link>,
+    exposed: Arc<Exposed>,
+}
+
+/// What an interrupt has to see to.
+#[derive(Default)]
+struct Exposed {
+    has_begun: AtomicBool,
+    /// `true` if the order reads or writes this process's files, and so cannot go on without it.
+    needs_console: AtomicBool,
+    folders: Mutex<Vec<TempDir>>,
+}
+
+impl Exposed {
+    fn fate_of_order(&self) -> Option<&'static str> {
+        let fate = if self.needs_console.load(Ordering::Relaxed) {
+            "the order needs this process for its files, and may be unfinished: repeat the command"
+        } else {
+            "the order goes on, and `status` shows it"
+        };
+        self.has_begun.load(Ordering::Relaxed).then_some(fate)
+    }
+
+    /// Ends the process at Ctrl-C. A return from `main` would wait for a replay that blocks.
+    async fn end_at_interrupt(self: Arc<Self>) {
+        if tokio::signal::ctrl_c().await.is_ok() {
+            lock(&self.folders).clear();
+            let fate = self.fate_of_order().unwrap_or("the cluster is unchanged");
+            Terminal::of_process().note(&format!("\n{}: interrupted: {fate}", program()));
+            std::process::exit(INTERRUPTED);
+        }
+    }
+}
+
+pub(crate) async fn carry_out<A>(
+    console: &Console,
+    call: Call<A>,
+    terminal: &mut Terminal,
+) -> Result {
+    let exposed = Arc::<Exposed>::default();
+    let interrupt = tokio::spawn(Arc::clone(&exposed).end_at_interrupt());
+    terminal.is_json = call.line.global.json;
+    let mut client = Client {
+        console,
+        global: &call.line.global,
+        archive: call.archive,
+        terminal,
+        lenders: Vec::new(),
+        exposed: Arc::clone(&exposed),
+    };
+    let outcome = Box::pin(client.run(&call.line.command, call.words)).await;
+    interrupt.abort();
+    lock(&exposed.folders).clear();
+    outcome
+}
+
+impl Client<'_> {
+    async fn run(&mut self, command: &Command, words: Words) -> Result {
+        match command {
+            Command::Show { log, view } if view.when.is_past() => {
+                self.look(log, &view.when, Look::State, None).await
+            }
+            Command::Query { log, query, view } if view.when.is_past() => {
+                self.look(log, &view.when, Look::Query(query), Some(false))
+                    .await
+            }
+            Command::Sql {
+                log,
+                statement,
+                view,
+                ..
+            } if view.when.is_past() => {
+                self.look(log, &view.when, Look::Query(statement), Some(true))
+                    .await
+            }
+            Command::Commands(commands) => self.commands(commands).await,
+            Command::Spans {
+                log: Some(log),
+                source,
+            } => self.spans(log, source).await,
+            Command::Spans { log: None, source } => self.archived_logs(source).await,
+            Command::Verify(source) => self.verify(source).await,
+            Command::Rescue(rescue) => self.rescue(rescue).await,
+            Command::Show { .. } => self.show(&words).await,
+            Command::Backup(backup) => self.backup(backup, &words).await,
+            Command::Restore(restore) => self.restore(restore, words).await,
+            Command::Wait { .. } => {
+                let link = self.connect_patiently().await?;
+                self.ask(link, &words, Files::default()).await
+            }
+            _ => {
+                self.ask(self.connect().await?, &words, Files::default())
+                    .await
+            }
+        }
+    }
+
+    async fn connect(&self) -> Result<Link> {
+        socket::connect(&self.global.socket_dir()).await
+    }
+
+    async fn connect_patiently(&self) -> Result<Link> {
+        let until = Instant::now() + START_TIMEOUT;
+        loop {
+            match self.connect().await {
+                Err(_) if Instant::now() < until => sleep(START_TIMEOUT / 100).await,
+                link => return link,
+            }
+        }
+    }
+
+    /// Lets the host carry out a command line.
+    async fn ask(&mut self, mut link: Link, words: &Words, files: Files<'_>) -> Result {
+        link.peer.send(&Frame::Run(words.texts())).await?;
+        match self.converse(&mut link, files).await {
+            Ok(Frame::Exit(0, _)) => Ok(()),
+            Ok(Frame::Exit(code, why)) => Err(Failure { code, why }),
+            _ if self.exposed.has_begun.load(Ordering::Relaxed) => {
+                let why = "the host has not told the outcome of the order: look at `status`";
+                Err(Failure::new(UNKNOWN, why))
+            }
+            Ok(_) => Err(crate::link::lost()),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Returns a new folder in `parent`, which lasts until the command ends. Only this user can
+    /// enter it.
+    fn folder_in(&self, parent: &Path) -> Result<PathBuf> {
+        let mut builder = tempfile::Builder::new();
+        #[cfg(unix)]
+        builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+        let folder = builder.tempdir_in(parent).map_err(Failure::at(parent))?;
+        let path = folder.path().to_owned();
+        lock(&self.exposed.folders).push(folder);
+        Ok(path)
+    }
+
+    async fn show(&mut self, words: &Words) -> Result {
+        let path = self.folder_in(&std::env::temp_dir())?.join("state");
+        let files = Files {
+            received: Some(&path),
+            ..Files::default()
+        };
+        self.ask(self.connect().await?, words, files).await?;
+        // For a database, the host has printed the schema instead.
+        if !path.exists() {
+            return Ok(());
+        }
+        let kind = Cluster::describe_backup(&path)
+            .map_err(Failure::at(&path))?
+            .kind;
+        let machine = self.console.machines.get(&kind)?;
+        machine.show(&path, &kind, self.terminal, self.global.json)
+    }
+
+    async fn backup(&mut self, backup: &Backup, words: &Words) -> Result {
+        let link = self.connect().await?;
+        let Some(name) = &backup.log else {
+            self.lend(&link, store::create(&backup.to)?.store(), true);
+            return self.ask(link, words, Files::default()).await;
+        };
+        // Beside its place, so that only a whole file replaces an earlier one.
+        let target = Path::new(&backup.to);
+        let target = std::path::absolute(target).map_err(Failure::at(target))?;
+        let parent = target.parent().unwrap_or(&target);
+        let path = self.folder_in(parent)?.join("backup");
+        let files = Files {
+            received: Some(&path),
+            ..Files::default()
+        };
+        self.ask(link, words, files).await?;
+        let index = Cluster::describe_backup(&path)
+            .map_err(Failure::at(&path))?
+            .position;
+        let bytes = path.metadata().map_err(Failure::at(&path))?.len();
+        std::fs::rename(&path, &target).map_err(Failure::at(&target))?;
+        let synced = std::fs::File::open(parent).and_then(|parent| parent.sync_all());
+        synced.map_err(Failure::at(parent))?;
+        self.terminal.print(&if self.global.json {
+            format!(
+                "{}\n",
+                serde_json::json!({ "log": name, "index": index, "bytes": bytes })
+            )
+        } else {
+            format!("saved {name:?} up to index {index}, in {}\n", size(bytes))
+        })
+    }
+
+    async fn restore(&mut self, restore: &Restore, mut words: Words) -> Result {
+        // Without a host, the long trial would be in vain.
+        let link = self.connect().await?;
+        if let Some(name) = restore.log.as_ref().filter(|_| restore.file.is_none()) {
+            self.look(name, &restore.when, Look::Nothing, None).await?;
+            // "10m ago" has to mean the same moment on the host.
+            words.remove("at");
+            words.remove("before");
+            words.add("at", Some(restore.when.moment().to_string().into()));
+        }
+        if let Some(place) = &restore.when.source.from {
+            self.lend(&link, store::open(place)?.store(), false);
+        }
+        let files = Files {
+            sent: restore.file.as_deref(),
+            ..Files::default()
+        };
+        self.ask(link, &words, files).await
+    }
+
+    fn lend(&self, link: &Link, store: Arc<dyn object_store::ObjectStore>, is_writable: bool) {
+        self.exposed.needs_console.store(true, Ordering::Relaxed);
+        link.peer.lent.get_or_init(|| Lent { store, is_writable });
+    }
+}

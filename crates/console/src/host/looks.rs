@@ -1,0 +1,208 @@
+//! Lists of hosts and logs, and waits.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use quorate::node::Goal;
+use quorate::{FindingLevel, Health, LogHealth, NodeId};
+use tokio::time::{sleep, timeout};
+
+use super::session::Session;
+use crate::Result;
+use crate::arguments::{Logs, Sort};
+use crate::failure::{Failure, UNKNOWN};
+use crate::output::{PROGRESS_EVERY, counted, list, size, table};
+
+impl Session {
+    pub(super) async fn hosts(&self) -> Result {
+        let health = self.cluster().health().await;
+        if self.is_json {
+            return self.print_json(&health.hosts).await;
+        }
+        self.print(&hosts_table(&health)).await
+    }
+
+    pub(super) async fn logs(&self, choice: &Logs) -> Result {
+        let Health {
+            mut logs, findings, ..
+        } = self.cluster().health().await;
+        let mut problems = HashMap::new();
+        for finding in findings
+            .iter()
+            .filter(|finding| finding.level > FindingLevel::Note)
+        {
+            problems.entry(finding.log()).or_insert(finding.name());
+        }
+        let state = |log: &LogHealth| {
+            let problem = problems.get(&Some(log.id)).copied();
+            problem.or(state_of(log)).unwrap_or("ok")
+        };
+        logs.retain(|log| {
+            let mut copies = log.copies.iter();
+            choice
+                .name
+                .as_ref()
+                .is_none_or(|part| log.name.contains(part))
+                && choice.kind.as_ref().is_none_or(|kind| log.kind == *kind)
+                && choice
+                    .host
+                    .is_none_or(|host| copies.any(|copy| copy.host.0 == host))
+                && !(choice.problems
+                    && log.serves
+                    && is_in_place(log)
+                    && !problems.contains_key(&Some(log.id)))
+        });
+        logs.sort_by(|one, other| one.name.cmp(&other.name));
+        match choice.sort {
+            Sort::Name => {}
+            Sort::Size => logs.sort_by_key(|log| Reverse(log.bytes)),
+            Sort::Rate => logs.sort_by_key(|log| Reverse(log.commands_per_second)),
+            Sort::Behind => {
+                logs.sort_by_key(|log| Reverse(log.archived.map(|archived| archived.behind)));
+            }
+        }
+        logs.truncate(choice.limit.unwrap_or(usize::MAX));
+        if self.is_json {
+            return self.print_json(&logs).await;
+        }
+        let head = [
+            "LOG", "KIND", "VERSION", "STATE", "LEADER", "HOSTS", "COPIES", "SIZE", "RATE",
+            "ARCHIVED", "POLICY",
+        ];
+        self.print(&table(&head, logs.iter().map(|log| row(log, state(log)))))
+            .await
+    }
+
+    pub(super) async fn ok_to_stop(&self) -> Result {
+        let id = self.cluster().id();
+        let answer = self.cluster().ok_to_stop().await;
+        answer.map_err(|why| Failure::refused(format_args!("host {id} must not stop: {why}")))?;
+        self.done(&format!("host {id} can stop")).await
+    }
+
+    /// Waits until the cluster has settled in a state that `is_done`, and says what is left.
+    pub(super) async fn wait(
+        &self,
+        time_max: Option<Duration>,
+        is_done: impl Fn(&Health) -> bool + Sync,
+    ) -> Result {
+        let cluster = self.cluster();
+        let settled = async {
+            while !is_done(&cluster.until_settled().await?) {}
+            Ok(())
+        };
+        let tell = async {
+            loop {
+                sleep(PROGRESS_EVERY).await;
+                self.note(format!(
+                    "waiting: {}",
+                    what_is_left(&cluster.health().await)
+                ))
+                .await?;
+            }
+        };
+        let wait = self.while_connected(async {
+            tokio::select! {
+                settled = settled => settled,
+                failure = tell => failure,
+            }
+        });
+        if let Ok(waited) = timeout(time_max.unwrap_or(Duration::MAX), wait).await {
+            return waited?;
+        }
+        let left = what_is_left(&cluster.health().await);
+        Err(Failure::new(
+            UNKNOWN,
+            format_args!("the time is up: {left}"),
+        ))
+    }
+}
+
+/// A host that was slow may get the lead back only after minutes, so that does not count.
+fn is_in_place(log: &LogHealth) -> bool {
+    log.unmet.iter().all(|unmet| unmet.goal == Goal::Leader)
+}
+
+fn state_of(log: &LogHealth) -> Option<&'static str> {
+    if !log.serves {
+        Some("down")
+    } else if log.live_copies < log.wanted_copies {
+        Some("lacks_copies")
+    } else {
+        (!is_in_place(log)).then_some("changing")
+    }
+}
+
+fn what_is_left(health: &Health) -> String {
+    let open = health.logs.iter().filter(|log| !is_in_place(log)).count();
+    let mut left = format!(
+        "{open} of {} not in place",
+        counted(health.logs.len(), "log")
+    );
+    let mut findings = health.findings.iter();
+    if let Some(finding) = findings.find(|finding| finding.goal != Some(Goal::Leader)) {
+        left = format!(
+            "{left}; {}",
+            crate::output::escape(&finding.to_string(), false)
+        );
+    }
+    left
+}
+
+fn or_dash(value: Option<impl ToString>) -> String {
+    let text = value.map(|value| value.to_string());
+    text.filter(|text| !text.is_empty())
+        .unwrap_or("-".to_owned())
+}
+
+fn row(log: &LogHealth, state: &str) -> [String; 11] {
+    let archived = log.archived.filter(|archived| archived.position.0 > 0);
+    let archived = archived.map(|archived| match archived.behind.as_secs() {
+        0 => archived.position.to_string(),
+        seconds => format!("{}, {seconds} s behind", archived.position),
+    });
+    [
+        log.name.clone(),
+        log.kind.clone(),
+        or_dash(log.version),
+        state.to_owned(),
+        or_dash(log.leader),
+        or_dash(Some(list(&log.hosts))),
+        format!("{}/{}", log.live_copies, log.wanted_copies),
+        size(log.bytes),
+        format!("{}/s", log.commands_per_second),
+        or_dash(archived),
+        log.policy.to_string(),
+    ]
+}
+
+pub(super) fn hosts_table(health: &Health) -> String {
+    let mut leads = BTreeMap::<NodeId, usize>::new();
+    for leader in health.logs.iter().filter_map(|log| log.leader) {
+        *leads.entry(leader).or_default() += 1;
+    }
+    let rows = health.hosts.iter().map(|host| {
+        let state = match (host.is_heard, host.is_stopping) {
+            (false, _) => format!("{}, silent", host.state),
+            (true, true) => format!("{}, stopping", host.state),
+            (true, false) => host.state.to_string(),
+        };
+        let versions = host.versions.iter();
+        let versions = list(versions.map(|(kind, version)| format!("{kind}={version}")));
+        [
+            host.id.to_string(),
+            state,
+            or_dash(Some(&host.zone)),
+            host.address.clone(),
+            or_dash(host.release.as_ref()),
+            or_dash(Some(versions)),
+            host.copies.to_string(),
+            leads.get(&host.id).unwrap_or(&0).to_string(),
+        ]
+    });
+    let head = [
+        "HOST", "STATE", "ZONE", "ADDRESS", "RELEASE", "VERSIONS", "COPIES", "LEADS",
+    ];
+    table(&head, rows)
+}

@@ -1,0 +1,320 @@
+//! Orders. Each that discards writes or lowers copies first says how many.
+
+use std::fmt::Write;
+use std::sync::Arc;
+
+use quorate::node::HostState;
+use quorate::{Health, HostHealth, LogHealth, LogSpec, NodeId, Policy, Position};
+
+use super::session::Session;
+use crate::arguments::{Goals, Order, Wait};
+use crate::failure::{Failure, UNKNOWN};
+use crate::machines::Present;
+use crate::output::{counted, escape, list, size};
+use crate::{Result, moments};
+
+/// Number of the commands that `skip` shows.
+const SKIPPED_SHOWN_MAX: usize = 10;
+/// Number of the characters that it shows of each.
+const COMMAND_CHARS_MAX: usize = 1000;
+
+impl Goals {
+    pub(super) fn apply_to(&self, spec: LogSpec) -> LogSpec {
+        let spec = self.policy.map_or(spec, LogSpec::new);
+        self.copies.into_iter().fold(spec, LogSpec::copies)
+    }
+}
+
+impl Session {
+    pub(super) async fn order(&mut self, order: Order) -> Result {
+        let host = Arc::clone(&self.host);
+        let cluster = &host.cluster;
+        match order {
+            Order::Drain { host, wait } => self.drain(NodeId(host), wait).await,
+            Order::Undrain { host, wait } => {
+                let address = member(&cluster.health().await, NodeId(host))?
+                    .address
+                    .clone();
+                let added = cluster.add(NodeId(host), address);
+                self.begin(format!("undrain host {host}"), added).await?;
+                self.ordered(wait, &format!("host {host} is active")).await
+            }
+            Order::Add {
+                host,
+                address,
+                wait,
+            } => {
+                let added = cluster.add(NodeId(host), address);
+                self.begin(format!("add host {host}"), added).await?;
+                self.ordered(wait, &format!("host {host} is a member"))
+                    .await
+            }
+            Order::Remove { host, wait } => self.remove(NodeId(host), wait).await,
+            Order::Create { log, kind, goals } => {
+                let machine = host.machines.for_new_log(kind.as_deref())?;
+                let present = Present {
+                    cluster,
+                    name: &log,
+                };
+                let created = machine.create(present, goals.apply_to(LogSpec::default()));
+                self.begin(format!("create log {log:?}"), created).await?;
+                self.done(&format!("log {log:?} serves")).await
+            }
+            Order::Drop { log } => self.drop_log(&log).await,
+            Order::Policy { log, policy, wait } => self.set_policy(&log, policy, wait).await,
+            Order::Copies { log, copies, wait } => {
+                self.confirm_copies(&log, copies).await?;
+                let what = format!("set the copies of log {log:?} to {copies}");
+                self.begin(what, cluster.set_copies(&log, copies)).await?;
+                self.ordered(
+                    wait,
+                    &format!("the number of copies of log {log:?} is {copies}"),
+                )
+                .await
+            }
+            Order::Move { log, hosts, wait } => {
+                let hosts: Vec<_> = hosts.into_iter().map(NodeId).collect();
+                self.confirm_copies(&log, hosts.len()).await?;
+                let moved = cluster.move_to(&log, &hosts);
+                let hosts = list(&hosts);
+                self.begin(format!("move log {log:?} to hosts {hosts}"), moved)
+                    .await?;
+                self.ordered(wait, &format!("log {log:?} is on hosts {hosts}"))
+                    .await
+            }
+            Order::Promote { log, host, force } => self.promote(&log, host, force).await,
+            Order::Switch { kind, wait } => self.switch(kind.as_deref(), wait).await,
+            Order::Skip { log, keep } => self.skip(&log, &keep).await,
+            Order::Retry { log } => {
+                self.begin(format!("retry log {log:?}"), cluster.retry_log(&log))
+                    .await?;
+                self.done(&format!("the copies of log {log:?} open again"))
+                    .await
+            }
+            Order::Renew { log } => {
+                let what = format!("renew the archive of log {log:?}");
+                self.begin(what, cluster.renew_archive(&log)).await?;
+                self.done(&format!("the archive has the whole state of log {log:?}"))
+                    .await
+            }
+        }
+    }
+
+    /// Ends an order that the catalog has taken, and whose `goal` the cluster then sees to.
+    async fn ordered(&self, wait: Wait, goal: &str) -> Result {
+        self.ordered_until(wait, goal, |_| true).await
+    }
+
+    async fn ordered_until(
+        &self,
+        wait: Wait,
+        goal: &str,
+        is_done: impl Fn(&Health) -> bool + Sync,
+    ) -> Result {
+        if !wait.wait {
+            return self
+                .done(&format!("ordered: `wait` returns once {goal}"))
+                .await;
+        }
+        self.wait(None, is_done).await?;
+        self.done(goal).await
+    }
+
+    async fn drain(&mut self, host: NodeId, wait: Wait) -> Result {
+        self.confirm_leave(host).await?;
+        self.begin(format!("drain host {host}"), self.cluster().drain(host))
+            .await?;
+        self.ordered(wait, &format!("host {host} has no copies"))
+            .await
+    }
+
+    async fn remove(&mut self, host: NodeId, wait: Wait) -> Result {
+        self.confirm_leave(host).await?;
+        self.begin(format!("remove host {host}"), self.cluster().remove(host))
+            .await?;
+        let goal = format!("host {host} is removed");
+        let is_gone = |health: &Health| member(health, host).is_err();
+        if host == self.cluster().id() && wait.wait {
+            let why = "ordered. This host ends once it is removed, so `wait` on another one";
+            return Err(Failure::new(UNKNOWN, why));
+        }
+        self.ordered_until(wait, &goal, is_gone).await
+    }
+
+    /// Asks if too few hosts remain for the present copies.
+    async fn confirm_leave(&mut self, host: NodeId) -> Result {
+        let health = self.cluster().health().await;
+        member(&health, host)?;
+        let others = health.hosts.iter().filter(|other| other.id != host);
+        let remaining = others
+            .filter(|other| other.state == HostState::Active)
+            .count();
+        let loses_copy =
+            |log: &&LogHealth| log.hosts.contains(&host) && log.hosts.len() > remaining;
+        let logs = health.logs.iter().filter(loses_copy).count();
+        let catalog = if loses_copy(&&health.catalog) {
+            " and the catalog"
+        } else {
+            ""
+        };
+        // The cluster refuses to drain its last host.
+        if remaining == 0 || (logs == 0 && catalog.is_empty()) {
+            return Ok(());
+        }
+        self.confirm(format!(
+            "That leaves {}, so {}{catalog} will have fewer copies than now. To keep all copies, add \
+             a host first.",
+            counted(remaining, "active host"),
+            counted(logs, "log")
+        ))
+        .await
+    }
+
+    async fn confirm_copies(&mut self, name: &str, copies: usize) -> Result {
+        let log = self.log(name).await?;
+        let present = log.wanted_copies;
+        // The cluster refuses to have no copy.
+        if copies >= present || copies == 0 {
+            return Ok(());
+        }
+        let warning = format!("That lowers the copies of log {name:?} from {present} to {copies}.");
+        self.confirm_for(&log, warning).await
+    }
+
+    async fn drop_log(&mut self, name: &str) -> Result {
+        let log = self.log(name).await?;
+        let writes = match self.last_index(&log).await {
+            Some(index) => format!("all its writes, up to index {index}"),
+            None => "all its writes".to_owned(),
+        };
+        let way_back = match self.cluster().archive().await {
+            Ok(_) => {
+                "`restore` can bring back what is archived, for as long as the archive keeps it"
+            }
+            Err(_) => "This host has no archive that could bring them back",
+        };
+        let warning = format!(
+            "That deletes log {name:?} with {writes} ({}). {way_back}.",
+            size(log.bytes)
+        );
+        self.confirm_for(&log, warning).await?;
+        self.begin(format!("drop log {name:?}"), self.cluster().drop(name))
+            .await?;
+        self.done(&format!("log {name:?} is dropped")).await
+    }
+
+    async fn set_policy(&mut self, name: &str, policy: Policy, wait: Wait) -> Result {
+        let log = self.log(name).await?;
+        if log.policy.keeps_acknowledged() && !policy.keeps_acknowledged() {
+            let warning = format!(
+                "Under {policy}, log {name:?} can lose acknowledged writes when a host fails."
+            );
+            self.confirm_for(&log, warning).await?;
+        }
+        let what = format!("set the policy of log {name:?} to {policy}");
+        self.begin(what, self.cluster().set_policy(name, policy))
+            .await?;
+        self.ordered(wait, &format!("log {name:?} has the policy {policy}"))
+            .await
+    }
+
+    async fn promote(&mut self, name: &str, host: Option<u64>, is_forced: bool) -> Result {
+        let own = self.cluster().id();
+        if let Some(host) = host.filter(|host| *host != own.0) {
+            let why =
+                format_args!("this is host {own}: run the command on the machine of host {host}");
+            return Err(Failure::refused(why));
+        }
+        if is_forced {
+            let log = self.log(name).await?;
+            let warning = format!(
+                "That discards each write to log {name:?} that the copy on host {own} lacks. Only \
+                 the silent copies could tell how many those are."
+            );
+            self.confirm_for(&log, warning).await?;
+        }
+        let promoted = self.cluster().promote(name, is_forced);
+        self.begin(format!("promote log {name:?}"), promoted)
+            .await?;
+        self.done(&format!("host {own} is the primary of log {name:?}"))
+            .await
+    }
+
+    async fn switch(&mut self, kind: Option<&str>, wait: Wait) -> Result {
+        let host = Arc::clone(&self.host);
+        let (kind, machine) = host.machines.choose(kind)?;
+        let version = machine.version();
+        let is_in_force = |health: &Health| {
+            let mut kinds = health.kinds.iter();
+            kinds.any(|known| known.name == kind && known.version >= version)
+        };
+        let health = self.cluster().health().await;
+        if !is_in_force(&health) {
+            let logs = health.logs.iter().filter(|log| log.kind == kind).count();
+            self.confirm(format!(
+                "That switches {} of the kind {kind:?} to version {version}, as soon as all hosts \
+                 have it. No host can go back to an older release afterwards.",
+                counted(logs, "log")
+            ))
+            .await?;
+        }
+        let what = format!("switch {kind:?} to version {version}");
+        let goal = format!("version {version} of {kind:?} is in force");
+        if self.begin(what, machine.switch(&host.cluster)).await? && !wait.wait {
+            self.done(&goal).await
+        } else if wait.wait {
+            self.ordered_until(wait, &goal, is_in_force).await
+        } else {
+            let why =
+                "ordered, but the switch waits until all hosts run that version: see `status`";
+            Err(Failure::new(UNKNOWN, why))
+        }
+    }
+
+    async fn skip(&mut self, name: &str, kept: &[u64]) -> Result {
+        let host = Arc::clone(&self.host);
+        let machine = host.machines.get(&self.log(name).await?.kind)?;
+        let skip = self
+            .while_connected(host.cluster.skip_command(name))
+            .await??;
+        let skip = kept
+            .iter()
+            .fold(skip, |skip, index| skip.keep(Position(*index)));
+        let commands = skip.commands();
+        let left_out = counted(commands.len(), "command");
+        let mut warning = format!("That rebuilds log {name:?} without {left_out}:\n");
+        for command in commands.iter().take(SKIPPED_SHOWN_MAX) {
+            let described = machine.describe(&command.command);
+            let more = if described.chars().count() > COMMAND_CHARS_MAX {
+                "…"
+            } else {
+                ""
+            };
+            let _ = writeln!(
+                warning,
+                "  index {} at {}: {described:.COMMAND_CHARS_MAX$}{more}\n    {}",
+                command.position,
+                moments::show(command.time),
+                escape(&command.reason, false)
+            );
+        }
+        if commands.len() > SKIPPED_SHOWN_MAX {
+            let _ = writeln!(warning, "  and {} more", commands.len() - SKIPPED_SHOWN_MAX);
+        }
+        warning += "All other writes stay. Such a command may have been acknowledged, by an earlier \
+                    release, or before a restart if it is only slow. That write is then lost, and \
+                    later ones may get other results.";
+        self.confirm(warning).await?;
+        self.begin(
+            format!("rebuild log {name:?} without {left_out}"),
+            skip.confirm(),
+        )
+        .await?;
+        self.done(&format!("log {name:?} serves again")).await
+    }
+}
+
+fn member(health: &Health, id: NodeId) -> Result<&HostHealth> {
+    let found = health.hosts.iter().find(|host| host.id == id);
+    found.ok_or_else(|| Failure::refused(format_args!("the cluster has no host {id}")))
+}

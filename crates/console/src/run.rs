@@ -1,0 +1,190 @@
+//! The command `run`: a host, its page, its socket and the program's service, from start to stop.
+
+use std::io::{self, IsTerminal};
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::FusedFuture;
+use quorate::{Cluster, ClusterEnd};
+use tokio::net::TcpListener;
+use tokio::time::timeout;
+use tracing_subscriber::EnvFilter;
+
+use crate::arguments::{Call, Command, Global};
+use crate::failure::{FAILED, Failure, SETTINGS, UNAVAILABLE};
+use crate::settings::Settings;
+use crate::socket::{self, Listener};
+use crate::{Console, Outcome, Result, host};
+
+/// Time that the service gets to end, once the host has stopped.
+const SERVICE_GRACE: Duration = Duration::from_secs(2);
+/// Exit code if the operating system refuses a signal handler.
+const SYSTEM: u8 = 71;
+
+pub(crate) async fn run<A>(
+    console: &Console,
+    call: Call<A>,
+    service: impl AsyncFnOnce(Cluster, A) -> Outcome,
+) -> Result {
+    let (Command::Run(settings), Some(own)) = (call.line.command, call.settings) else {
+        unreachable!("the command is `run`");
+    };
+    begin_log_output(&settings.log)?;
+    let mut signals = system::Signals::take().map_err(|error| Failure::new(SYSTEM, error))?;
+    let cluster = tokio::select! {
+        cluster = start(console, &settings, &call.line.global) => cluster?,
+        // A start is as safe to cut off as a crash, and may wait for a name server.
+        () = signals.next() => std::process::exit(0),
+    };
+    system::tell_ready();
+    tracing::info!(
+        id = settings.id,
+        address = cluster.address(),
+        "the host is running"
+    );
+
+    let mut service = pin!(service(cluster.clone(), own).fuse());
+    let mut outcome = Ok(());
+    while outcome.is_ok() {
+        tokio::select! {
+            ended = &mut service => outcome = ended,
+            _ = cluster.stopped() => break,
+            () = signals.next() => break,
+        }
+    }
+    system::tell_stopping();
+    let stop = async {
+        let mut stopped = pin!(async {
+            cluster.shutdown().await;
+            cluster.stopped().await
+        });
+        // The service goes on meanwhile, and its calls may fail now.
+        let end = tokio::select! {
+            end = &mut stopped => end,
+            _ = &mut service => stopped.await,
+        };
+        if !service.is_terminated() {
+            let _ = timeout(SERVICE_GRACE, &mut service).await;
+        }
+        end
+    };
+    let end = tokio::select! {
+        end = stop => end,
+        // A return would wait for each thread that blocks.
+        () = signals.next() => std::process::exit(0),
+    };
+    match (end, outcome) {
+        (ClusterEnd::Asked, Ok(())) => Ok(()),
+        (ClusterEnd::Asked, Err(error)) => Err(Failure::new(
+            FAILED,
+            format_args!("the service has failed: {error}"),
+        )),
+        (end, _) => Err(Failure::new(end.exit_code(), end)),
+    }
+}
+
+/// Leaves a subscriber in place that the program has installed.
+fn begin_log_output(filter: &str) -> Result {
+    let filter = EnvFilter::try_new(filter)
+        .map_err(|error| Failure::new(SETTINGS, format_args!("--log {filter}: {error}")))?;
+    let subscriber = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(io::stderr)
+        .log_internal_errors(false)
+        .with_ansi(io::stderr().is_terminal());
+    let _ = subscriber.try_init();
+    Ok(())
+}
+
+async fn start(console: &Console, settings: &Settings, global: &Global) -> Result<Cluster> {
+    let dir = global.dir();
+    let config = settings.config(console, &dir)?;
+    let mut page = None;
+    if let Some(address) = &settings.page {
+        let unheard = |error| Failure::new(UNAVAILABLE, format_args!("--page {address}: {error}"));
+        page = Some(TcpListener::bind(address).await.map_err(unheard)?);
+    }
+    let cluster = Cluster::start(config).await?;
+    let mut flags = vec![("--dir", dir.as_path())];
+    flags.extend(
+        global
+            .socket_dir
+            .as_deref()
+            .map(|dir| ("--socket-dir", dir)),
+    );
+    cluster.advise_console(console.line(&flags));
+    if let Some(page) = page {
+        tokio::spawn(cluster.serve_http(page));
+    }
+    // Only now, because the lock on the directory keeps a second process from taking the socket.
+    let socket_dir = global.socket_dir();
+    match Listener::bind(&socket_dir).await {
+        Ok(listener) => {
+            let machines = console.machines.clone();
+            let cluster = cluster.clone();
+            tokio::spawn(async move { host::serve(&machines, &cluster, listener).await });
+        }
+        Err(error) => socket::warn(&socket_dir, &error),
+    }
+    Ok(cluster)
+}
+
+#[cfg(unix)]
+mod system {
+    use std::io;
+
+    use sd_notify::NotifyState;
+    use tokio::signal::unix::{Signal, SignalKind, signal};
+
+    pub(super) struct Signals(Signal, Signal);
+
+    impl Signals {
+        pub(super) fn take() -> io::Result<Self> {
+            let terminate = signal(SignalKind::terminate())?;
+            Ok(Self(terminate, signal(SignalKind::interrupt())?))
+        }
+
+        pub(super) async fn next(&mut self) {
+            tokio::select! {
+                _ = self.0.recv() => {}
+                _ = self.1.recv() => {}
+            }
+        }
+    }
+
+    /// Tells systemd that the ports and the socket are open. To wait for a quorum would let the
+    /// start of the first host time out.
+    pub(super) fn tell_ready() {
+        tell(NotifyState::Ready);
+    }
+
+    pub(super) fn tell_stopping() {
+        tell(NotifyState::Stopping);
+    }
+
+    fn tell(state: NotifyState<'_>) {
+        if let Err(error) = sd_notify::notify(&[state]) {
+            tracing::warn!(%error, "cannot notify systemd");
+        }
+    }
+}
+
+#[cfg(not(unix))]
+mod system {
+    pub(super) struct Signals(tokio::signal::windows::CtrlC);
+
+    impl Signals {
+        pub(super) fn take() -> std::io::Result<Self> {
+            tokio::signal::windows::ctrl_c().map(Self)
+        }
+
+        pub(super) async fn next(&mut self) {
+            self.0.recv().await;
+        }
+    }
+
+    pub(super) const fn tell_ready() {}
+
+    pub(super) const fn tell_stopping() {}
+}

@@ -1,0 +1,261 @@
+//! The settings of a host: flags, variables and a file, in this order of precedence.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args};
+use quorate::archive::Archive;
+use quorate::{ClusterConfig, NodeId, TlsFiles};
+use toml::{Table, Value};
+
+use crate::arguments::Words;
+use crate::failure::{Failure, SETTINGS};
+use crate::{Console, Result, store};
+
+const PREFIX: &str = "QUORATE_";
+/// The keys of the file that other commands than `run` use.
+const SHARED: [&str; 2] = ["dir", "socket-dir"];
+/// Flags of `run` that are no settings.
+const NO_SETTINGS: [&str; 4] = ["config", "help", "json", "yes"];
+
+// A group would have the name of the type, which may also be that of the program's own settings.
+#[derive(Debug, Args)]
+#[group(skip)]
+pub(crate) struct Settings {
+    /// Number of this host, from 1. Required
+    #[arg(long, env = "QUORATE_ID")]
+    pub(crate) id: u64,
+    /// Hosts that found the cluster, or any present ones, such as 1=a:7000,2=b:7000,3=c:7000. Required
+    #[arg(long, env = "QUORATE_SEEDS", required = true, value_delimiter = ',', value_parser = parse_seed, value_name = "ID=HOST:PORT")]
+    seeds: Vec<(u64, String)>,
+    /// Address at which other hosts reach this one [default: its address among the seeds]
+    #[arg(long, env = "QUORATE_ADDRESS", value_name = "HOST:PORT")]
+    address: Option<String>,
+    /// Address for programs with a `ClusterClient` [default: a free port]
+    #[arg(long, env = "QUORATE_CLIENT_ADDRESS", value_name = "HOST:PORT")]
+    client_address: Option<String>,
+    /// Listens on this IP address, such as 0.0.0.0, with the ports of both addresses
+    #[arg(long, env = "QUORATE_LISTEN_ON", value_name = "IP")]
+    listen_on: Option<IpAddr>,
+    /// Group of hosts that can fail together. Copies go to as many zones as possible
+    #[arg(long, env = "QUORATE_ZONE")]
+    zone: Option<String>,
+    /// Lets empty hosts with the same name join. It is no secret
+    #[arg(long, env = "QUORATE_CLUSTER_NAME", value_name = "NAME")]
+    cluster_name: Option<String>,
+    /// Never founds a cluster, even on an empty directory
+    #[arg(long, env = "QUORATE_JOIN_ONLY")]
+    join_only: bool,
+    /// Joins on an empty directory although this id was removed
+    #[arg(long, env = "QUORATE_REUSE_ID")]
+    reuse_id: bool,
+    /// This host's certificate, which encrypts the ports for hosts and clients
+    #[arg(long, env = "QUORATE_TLS_CERT", value_name = "FILE", requires_all = ["tls_key", "tls_ca"])]
+    tls_cert: Option<PathBuf>,
+    /// Private key of that certificate
+    #[arg(
+        long,
+        env = "QUORATE_TLS_KEY",
+        value_name = "FILE",
+        requires = "tls_cert"
+    )]
+    tls_key: Option<PathBuf>,
+    /// Authorities that have to have signed the certificates of hosts and clients
+    #[arg(
+        long,
+        env = "QUORATE_TLS_CA",
+        value_name = "FILE",
+        requires = "tls_cert"
+    )]
+    tls_ca: Option<PathBuf>,
+    /// Address for the page, the metrics and the probes. It has no password [default: none]
+    #[arg(long, env = "QUORATE_PAGE", value_name = "HOST:PORT")]
+    pub(crate) page: Option<String>,
+    /// Directory that all hosts share, or a URL such as `s3://shop`, to which all logs are uploaded
+    #[arg(long, env = "QUORATE_ARCHIVE")]
+    archive: Option<String>,
+    /// How far back the archive can restore [default: 7days]
+    #[arg(long, env = "QUORATE_ARCHIVE_KEEP", value_parser = humantime::parse_duration, value_name = "TIME", requires = "archive")]
+    archive_keep: Option<Duration>,
+    /// Longest time for which a write waits for its upload [default: 10s]
+    #[arg(long, env = "QUORATE_ARCHIVE_EVERY", value_parser = humantime::parse_duration, value_name = "TIME", requires = "archive")]
+    archive_every: Option<Duration>,
+    /// Time after which the copies of a silent host are replaced [default: 5m]
+    #[arg(long, env = "QUORATE_REPLACE_AFTER", value_parser = humantime::parse_duration, value_name = "TIME")]
+    replace_after: Option<Duration>,
+    /// Time without a leader after which a voter stands for election [default: 300ms]
+    #[arg(long, env = "QUORATE_ELECTION_TIMEOUT", value_parser = humantime::parse_duration, value_name = "TIME")]
+    election_timeout: Option<Duration>,
+    /// Lets copies serve that have run old commands again with this build. The status names it
+    #[arg(long, env = "QUORATE_ACCEPT_BUILD", value_name = "BUILD")]
+    accept_build: Vec<String>,
+    /// What the log output shows, such as `warn` or `info,quorate_raft=debug`
+    #[arg(
+        long,
+        env = "QUORATE_LOG",
+        default_value = "info",
+        value_name = "FILTER"
+    )]
+    pub(crate) log: String,
+}
+
+fn parse_seed(text: &str) -> Result<(u64, String), &'static str> {
+    let parts = text.split_once('=');
+    let seed =
+        parts.and_then(|(id, address)| Some((id.trim().parse().ok()?, address.trim().to_owned())));
+    seed.ok_or("write each seed as ID=HOST:PORT")
+}
+
+impl Settings {
+    pub(crate) fn config(&self, console: &Console, dir: &Path) -> Result<ClusterConfig> {
+        let mut ids: Vec<_> = self.seeds.iter().map(|(id, _)| id).collect();
+        ids.sort_unstable();
+        if let Some([id, _]) = ids.windows(2).find(|pair| pair[0] == pair[1]) {
+            return Err(invalid(format_args!("--seeds names host {id} twice")));
+        }
+        let seeds = self
+            .seeds
+            .iter()
+            .map(|(id, address)| (NodeId(*id), address));
+        let mut config = console.apply_to(ClusterConfig::new(NodeId(self.id), dir, seeds));
+        config = set(config, self.address.clone(), ClusterConfig::address);
+        config = set(
+            config,
+            self.client_address.clone(),
+            ClusterConfig::client_address,
+        );
+        config = set(config, self.listen_on, ClusterConfig::listen_on);
+        config = set(config, self.zone.clone(), ClusterConfig::zone);
+        config = set(
+            config,
+            self.cluster_name.clone(),
+            ClusterConfig::cluster_name,
+        );
+        config = set(
+            config,
+            self.join_only.then_some(true),
+            ClusterConfig::join_only,
+        );
+        config = set(
+            config,
+            self.reuse_id.then_some(true),
+            ClusterConfig::reuse_id,
+        );
+        config = set(config, self.replace_after, ClusterConfig::replace_after);
+        config = set(
+            config,
+            self.election_timeout,
+            ClusterConfig::election_timeout,
+        );
+        config = set(config, &self.accept_build, ClusterConfig::accept_build);
+        if let (Some(cert), Some(key), Some(authorities)) =
+            (&self.tls_cert, &self.tls_key, &self.tls_ca)
+        {
+            let files = TlsFiles {
+                cert: cert.clone(),
+                key: key.clone(),
+            };
+            config = config.tls(files, authorities).map_err(invalid)?;
+        }
+        if let Some(place) = &self.archive {
+            let mut archive = store::create(place)?;
+            archive = set(archive, self.archive_keep, Archive::keep);
+            archive = set(archive, self.archive_every, Archive::upload_every);
+            config = config.archive(archive);
+        }
+        Ok(config)
+    }
+}
+
+fn set<C, T>(config: C, values: impl IntoIterator<Item = T>, setter: fn(C, T) -> C) -> C {
+    values.into_iter().fold(config, setter)
+}
+
+fn invalid(why: impl std::fmt::Display) -> Failure {
+    Failure::new(SETTINGS, why)
+}
+
+/// Adds the settings of the file that no flag or variable has, and refuses those that `run` does
+/// not know. Returns the archive that the settings name.
+pub(crate) fn complete(
+    words: &mut Words,
+    command: &clap::Command,
+    matches: &ArgMatches,
+) -> Result<Option<String>> {
+    let is_run = command.get_name() == "run";
+    if is_run {
+        check_variables(command)?;
+    }
+    let of_variable = std::env::var("QUORATE_ARCHIVE").ok();
+    let Some(path) = matches.get_one::<PathBuf>("config") else {
+        return Ok(of_variable);
+    };
+    let in_file = |why: &dyn std::fmt::Display| invalid(format_args!("{}: {why}", path.display()));
+    let text = std::fs::read_to_string(path).map_err(|error| in_file(&error))?;
+    let table = text.trim_start_matches('\u{feff}').parse::<Table>();
+    let table = table.map_err(|error| in_file(&error))?;
+    for (key, value) in table
+        .iter()
+        .filter(|(key, _)| is_run || SHARED.contains(&key.as_str()))
+    {
+        let mut settings = command.get_arguments();
+        let setting = settings
+            .find(|setting| setting.get_long() == Some(key) && !NO_SETTINGS.contains(&key.as_str()))
+            .ok_or_else(|| {
+                in_file(&format_args!(
+                    "{key:?} is no setting: `run --help` lists them"
+                ))
+            })?;
+        let source = matches.value_source(setting.get_id().as_str());
+        if source.is_none_or(|source| source == ValueSource::DefaultValue) {
+            let takes_values = setting.get_action().takes_values();
+            add(words, key, value, takes_values)
+                .map_err(|why| in_file(&format_args!("{key} {why}")))?;
+        }
+    }
+    let of_file = table.get("archive").and_then(Value::as_str);
+    Ok(of_variable.or(of_file.map(str::to_owned)))
+}
+
+fn add(
+    words: &mut Words,
+    key: &str,
+    value: &Value,
+    takes_values: bool,
+) -> Result<(), &'static str> {
+    match (value, takes_values) {
+        (Value::Boolean(true), false) => words.add(key, None),
+        (Value::Boolean(false), false) => {}
+        (_, false) => return Err("has to be true or false"),
+        (Value::String(text), true) => words.add(key, Some(text.into())),
+        (Value::Integer(number), true) => words.add(key, Some(number.to_string().into())),
+        (Value::Float(number), true) => words.add(key, Some(number.to_string().into())),
+        (Value::Boolean(truth), true) => words.add(key, Some(truth.to_string().into())),
+        (Value::Array(values), true) => {
+            return values
+                .iter()
+                .try_for_each(|value| add(words, key, value, true));
+        }
+        (Value::Table(_) | Value::Datetime(_), true) => {
+            return Err("has to be a text, a number or a list");
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a variable that looks like a setting, because it may be a mistyped one.
+fn check_variables(run: &clap::Command) -> Result {
+    for (name, _) in std::env::vars_os() {
+        let is_known = run
+            .get_arguments()
+            .any(|setting| setting.get_env() == Some(&name));
+        let name = name.to_string_lossy();
+        if name.starts_with(PREFIX) && !is_known {
+            let why = format_args!("the variable {name} is no setting: `run --help` lists them");
+            return Err(invalid(why));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,95 @@
+//! Logs that are SQLite databases.
+
+use std::fmt::Write;
+
+use async_trait::async_trait;
+use quorate::Client;
+use quorate_sqlite::{Database, Error, Output, SqlError, Sqlite, Statement, Value};
+use serde_json::json;
+
+use crate::Result;
+use crate::failure::Failure;
+use crate::machines::Format;
+use crate::output::{counted, table};
+
+pub(crate) struct Sql;
+
+#[async_trait]
+impl Format<Sqlite> for Sql {
+    const SCHEMA: Option<&str> = Some(
+        "SELECT type, name, sql FROM sqlite_schema WHERE sql IS NOT NULL ORDER BY tbl_name, type DESC",
+    );
+
+    fn query(text: &str) -> Result<Statement> {
+        Ok(Statement::new(text, Vec::new()))
+    }
+
+    fn answer(answer: Result<Output, SqlError>, is_json: bool) -> Result<String> {
+        let output = answer.map_err(|error| match error {
+            SqlError::Refused(_) => Failure::refused(format_args!(
+                "{error}\nOn the command line, only `sql --write` writes, and only to the present."
+            )),
+            other => Failure::refused(other),
+        })?;
+        Ok(show(&output, is_json))
+    }
+
+    fn describe(command: &[u8]) -> Option<String> {
+        Some(json!(quorate_sqlite::describe_command(command)?).to_string())
+    }
+
+    async fn execute(log: Client<Sqlite>, text: &str, is_json: bool) -> Result<String> {
+        let output = match Database::new(log).execute(text, Vec::new()).await {
+            Ok(output) => output,
+            Err(Error::Log(error)) => return Err(error.into()),
+            Err(other) => return Err(Failure::refused(other)),
+        };
+        let mut shown = show(&output, is_json);
+        if !is_json {
+            let _ = writeln!(shown, "changed {}", counted(output.changes as usize, "row"));
+        }
+        Ok(shown)
+    }
+}
+
+fn show(output: &Output, is_json: bool) -> String {
+    let rows = output.values.iter();
+    if is_json {
+        let rows = rows.map(|row| row.iter().map(as_json).collect::<Vec<_>>());
+        let rows: Vec<_> = rows.collect();
+        let all = json!({ "columns": output.columns, "rows": rows, "changes": output.changes });
+        format!("{all}\n")
+    } else if output.columns.is_empty() {
+        String::new()
+    } else {
+        let rows = rows.map(|row| row.iter().map(as_text).collect::<Vec<_>>());
+        table(&output.columns, rows)
+    }
+}
+
+fn as_text(value: &Value) -> String {
+    match value {
+        Value::Integer(integer) => integer.to_string(),
+        Value::Real(real) => format!("{real:?}"),
+        Value::Text(text) => text.clone(),
+        Value::Blob(bytes) => format!("x'{}'", hex(bytes)),
+        _ => "NULL".to_owned(),
+    }
+}
+
+fn as_json(value: &Value) -> serde_json::Value {
+    match value {
+        Value::Integer(integer) => json!(integer),
+        Value::Real(real) if real.is_finite() => json!(real),
+        Value::Real(_) | Value::Text(_) => json!(as_text(value)),
+        Value::Blob(bytes) => json!({ "hex": hex(bytes) }),
+        _ => serde_json::Value::Null,
+    }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut text, byte| {
+        let _ = write!(text, "{byte:02x}");
+        text
+    })
+}
