@@ -31,24 +31,12 @@ impl Session {
         let cluster = &host.cluster;
         match order {
             Order::Drain { host, wait } => self.drain(NodeId(host), wait).await,
-            Order::Undrain { host, wait } => {
-                let address = member(&cluster.health().await, NodeId(host))?
-                    .address
-                    .clone();
-                let added = cluster.add(NodeId(host), address);
-                self.begin(format!("undrain host {host}"), added).await?;
-                self.ordered(wait, &format!("host {host} is active")).await
-            }
+            Order::Undrain { host, wait } => self.add(NodeId(host), None, wait).await,
             Order::Add {
                 host,
                 address,
                 wait,
-            } => {
-                let added = cluster.add(NodeId(host), address);
-                self.begin(format!("add host {host}"), added).await?;
-                self.ordered(wait, &format!("host {host} is a member"))
-                    .await
-            }
+            } => self.add(NodeId(host), Some(address), wait).await,
             Order::Remove { host, wait } => self.remove(NodeId(host), wait).await,
             Order::Create { log, kind, goals } => {
                 let machine = host.machines.for_new_log(kind.as_deref())?;
@@ -118,6 +106,19 @@ impl Session {
         }
         self.wait(None, is_done).await?;
         self.done(goal).await
+    }
+
+    /// Without an address, it ends the drain of a member.
+    async fn add(&self, host: NodeId, address: Option<String>, wait: Wait) -> Result {
+        let address = match address {
+            Some(address) => address,
+            None => member(&self.cluster().health().await, host)?
+                .address
+                .clone(),
+        };
+        let added = self.cluster().add(host, address);
+        self.begin(format!("add host {host}"), added).await?;
+        self.ordered(wait, &format!("host {host} is active")).await
     }
 
     async fn drain(&mut self, host: NodeId, wait: Wait) -> Result {

@@ -56,7 +56,7 @@ use crate::remote::calls::Service;
 use crate::remote::hosts::Hosts;
 use crate::remote::logs::Logs;
 use crate::remote::port::{self, Listener};
-use crate::runtime::tasks::{spawn, spawn_blocking};
+use crate::runtime::tasks::{Spawned, spawn, spawn_blocking};
 use crate::runtime::{BoxFuture, blocking};
 use crate::{Host, HostError, PortConfig, SessionConfig, StopReason};
 
@@ -180,15 +180,30 @@ impl Cluster {
             transport: driver.transport(),
             readiness: Readiness::default(),
             #[cfg(feature = "archive")]
-            archiver: archiver.clone(),
+            archiver,
             driver: driver.asker(),
             stop,
             ended,
         };
-        let ports = serve(service, listener, host.clone(), config.port);
+        let ports = serve(service, listener, host, config.port);
         // A task of its own, so that the logs are also stopped after its panic.
         let running = spawn(run(driver, ports, stopping).in_current_span());
-        spawn(async move {
+        let this = Self(Arc::new(handle));
+        spawn(this.stop_after(running, end));
+        spawn(this.switch_when_due());
+        Ok(this)
+    }
+
+    /// Returns a task that stops the logs and the uploads behind the keeper, and tells of the end.
+    fn stop_after(
+        &self,
+        running: Spawned<ClusterEnd>,
+        end: watch::Sender<Option<ClusterEnd>>,
+    ) -> impl Future<Output = ()> + use<> {
+        let host = self.0.host.clone();
+        #[cfg(feature = "archive")]
+        let archiver = self.0.archiver.clone();
+        async move {
             let reason = running.await;
             host.stop().await;
             #[cfg(feature = "archive")]
@@ -197,10 +212,7 @@ impl Cluster {
             }
             let reason = reason.unwrap_or(ClusterEnd::Failed(StopReason::Aborted));
             end.send_replace(Some(reason));
-        });
-        let this = Self(Arc::new(handle));
-        spawn(this.switch_when_due());
-        Ok(this)
+        }
     }
 
     /// Returns the id of this host.

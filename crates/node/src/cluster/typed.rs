@@ -99,6 +99,15 @@ fn places_of_hosts(driver: &Driver<Typed>) -> BTreeMap<NodeId, (String, Place)> 
     hosts.collect()
 }
 
+const fn presence_of(availability: &Availability, is_live: bool) -> Presence {
+    match availability {
+        Availability::Here if is_live => Presence::Live,
+        // If the log is down, local reads still work here.
+        Availability::Here | Availability::Down(_) => Presence::Behind,
+        Availability::At(_) => Presence::Absent,
+    }
+}
+
 /// Returns the functions that make the machines of a copy, whose `kind` the program may lack.
 fn constructors_of(
     kind: Option<&Kind>,
@@ -286,12 +295,7 @@ impl Program for Typed {
                         .and_then(|log| log.copy_on(driver.id));
                     let is_live = own.is_some_and(|copy| copy.standing == Standing::Live);
                     let availability = service.availability(id.log);
-                    let presence = match availability {
-                        Availability::Here if is_live => Presence::Live,
-                        // If the log is down, local reads still work here.
-                        Availability::Here | Availability::Down(_) => Presence::Behind,
-                        Availability::At(_) => Presence::Absent,
-                    };
+                    let presence = presence_of(availability, is_live);
                     if let Some(builds) = &factory.builds
                         && presence == Presence::Live
                         && builds.has_former()
