@@ -202,6 +202,8 @@ impl Trouble {
         matches!(
             self,
             Self::Slow { .. }
+                // It is usual while the hosts get an archive one after the other.
+                | Self::NoArchive
                 | Self::ArchiveGap { .. }
                 | Self::ArchiveGrows(_)
                 | Self::ArchiveDamaged(_)

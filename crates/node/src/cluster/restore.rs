@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_cluster::{CopyId, Log, LogId, LogSpec, Order};
+use quorate_cluster::{Catalog, CopyId, Log, LogId, LogSpec, Order};
 use quorate_core::{Life, NodeId, Policy, Position, Restored, StateMachine};
 use quorate_switch::{SwitchableConfig, SwitchableLog};
 
@@ -184,7 +184,11 @@ impl Cluster {
 
     pub(super) fn replace_log(&self, mut restore: Restore) -> Pending<'_, Arc<Members>> {
         Box::pin(async move {
-            let found = self.look_up(&restore.name, self.deadline()).await?;
+            // A log's move is only in the catalog that has the log, and this host's may be older.
+            let (catalog, id) = self
+                .look_up_in_catalog(&restore.name, self.deadline())
+                .await?;
+            let found = id.map(|id| (id, Arc::clone(&catalog.logs[&id])));
             if let Origin::Stopped(decision) = &restore.origin {
                 decision.check_log(&restore.name, found.as_ref().map(|(id, _)| *id))?;
             }
@@ -194,7 +198,7 @@ impl Cluster {
             let kinds = &self.0.front.kinds;
             kinds.check(&log.name, &log.kind, kinds.0[&restore.kind].machine)?;
             self.until_upgraded().await?;
-            self.check_replaceable(&log)
+            self.check_replaceable(&catalog, &log)
                 .await
                 .map_err(ClusterError::Refused)?;
             restore.former = Some(former);
@@ -213,10 +217,10 @@ impl Cluster {
         })
     }
 
-    async fn check_replaceable(&self, log: &Log) -> Result<(), String> {
+    async fn check_replaceable(&self, catalog: &Catalog, log: &Log) -> Result<(), String> {
         let hosts = self.health().await.hosts;
         let is_heard = |id| hosts.iter().any(|host| host.id == id && host.is_heard);
-        self.catalog().check_replaceable(log, is_heard)
+        catalog.check_replaceable(log, is_heard)
     }
 
     pub(super) fn restore_log(&self, restore: Restore) -> Pending<'_, Arc<Members>> {

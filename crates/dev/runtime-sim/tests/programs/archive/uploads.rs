@@ -319,13 +319,14 @@ fn health_names_a_leader_without_an_archive() {
                 .create::<List>("b", LogSpec::default().hosts([NodeId(2)]))
                 .await?;
             sleep(2 * SECOND).await;
+            let health = cluster.health().await;
             assert!(
-                cluster
-                    .health()
-                    .await
+                health
                     .to_string()
                     .contains("its leader on host 2 has no archive")
             );
+            // Otherwise a rolling restart that turns the archive on would wait for ever.
+            assert!(health.is_settled());
             Ok(())
         });
     });
