@@ -189,7 +189,7 @@ pub(crate) enum Order {
     /// Changes the protocol, the replication mode or the guarantees of a running log
     Policy {
         log: String,
-        /// Such as raft, or paxos/pull
+        /// Such as raft, paxos/pull, primary-backup, or primary-backup/push/one/local
         policy: Policy,
         #[command(flatten)]
         wait: Wait,
@@ -216,7 +216,7 @@ pub(crate) enum Order {
         /// Refuses unless the host on this machine has this id
         #[arg(long)]
         host: Option<u64>,
-        /// Goes on although acknowledged writes may get lost
+        /// Goes on without the copies that the policy asks for, so that acknowledged writes may get lost
         #[arg(long)]
         force: bool,
     },
@@ -374,9 +374,6 @@ pub(crate) struct Restore {
     /// Restores the latest state of all logs. It leaves those alone that have taken a write
     #[arg(long, group = "logs", conflicts_with_all = ["at", "before", "file", "new_name", "policy", "copies"])]
     all: bool,
-    /// With --all, also replaces the logs that have taken writes
-    #[arg(long, conflicts_with = "log")]
-    pub(crate) replace: bool,
     #[command(flatten)]
     pub(crate) when: When,
     /// Reads this backup, in place of an archive

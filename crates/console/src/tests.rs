@@ -190,20 +190,31 @@ async fn a_restore_counts_the_writes_that_it_discards() {
     site.seat("a", 50..51).await;
     assert_eq!(site.json(&["query", "a"]).await, 28);
 
-    site.confirms(&["restore", "a", "--at", &index], "discards 1 later write ")
+    site.confirms(&["restore", "a", "--at", &index], "discards 1 later write since it was last restored or rebuilt, and up to 2 from before that")
         .await;
     site.confirms(
         &["restore", "a", "--file", &file],
-        "discards 0 later writes",
+        "discards 0 later writes since it was last restored or rebuilt, and up to 29",
     )
     .await;
     assert_eq!(
         site.json(&["show", "a"]).await,
         json!([[[1, 0], "ada"], [[1, 1], "ada"]])
     );
+    let commands = site.json(&["commands", "a", "--last", "2"]).await;
+    assert_eq!(commands[0]["command"][0], json!([1, 29]));
+    site.seat("a", 60..62).await;
+    let index = site.json(&["commands", "a"]).await[19]["index"].to_string();
+    let restored = site
+        .ok(&["restore", "a", "--yes", "--before", &index])
+        .await;
+    assert!(
+        restored.ends_with("discarded 1 later write\n"),
+        "{restored}"
+    );
     assert_eq!(
         site.json(&["spans", "a"]).await.as_array().unwrap().len(),
-        4
+        5
     );
     site.fails(&["restore", "a", "--file", &site.file("none")], 74, "none")
         .await;
@@ -307,6 +318,10 @@ async fn orders_ask_before_they_lower_copies_and_the_advice_can_be_pasted() {
     )
     .await;
     site.fails(&["promote", "plain", "--host", "2"], 1, "this is host 1")
+        .await;
+    site.fails(&["promote", "plain"], 1, "also an acknowledged one")
+        .await;
+    site.fails(&["restore", "plain", "--copies", "1"], 1, "from 3 to 1")
         .await;
     site.fails(&["drain", "9"], 1, "no host 9").await;
     assert_eq!(site.json(&["hosts"]).await[2]["release"], "1.7");

@@ -378,7 +378,7 @@ fn undo(site: &mut Site, load: &Load) {
     let outputs = site.follow("Undo a command", 0, &[("4711", &index.to_string())]);
     assert_has(&outputs[0], &format!("{{\"Done\":{job}}}"));
     assert_has(&outputs[1], &format!("\"{job}\": \"task-"));
-    assert_has(&outputs[2], " so far");
+    assert_has(&outputs[2], " later write");
     let mut promised = load.so_far();
     promised.retain(|(_, job, _)| *job < index);
     load.on_restore(&["acme"], &promised);

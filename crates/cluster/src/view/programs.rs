@@ -45,7 +45,10 @@ impl View<'_> {
         }
         let describe = |(kind, latest): (&String, u16)| {
             let version = self.catalog.version_of(kind).max(1);
-            let is_due = latest > version && self.hosts_without(kind, latest).is_empty();
+            // An empty host knows no member.
+            let is_due = latest > version
+                && !self.is_empty_host
+                && self.hosts_without(kind, latest).is_empty();
             KindHealth {
                 name: kind.clone(),
                 version,

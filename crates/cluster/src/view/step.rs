@@ -1,6 +1,7 @@
 //! Next steps that a command of a console can take, and the lines for them.
 
 use std::collections::HashMap;
+use std::fmt::Write;
 
 use quorate_core::NodeId;
 use serde::Serialize;
@@ -22,6 +23,8 @@ pub struct CommandLine {
     pub line: String,
     /// Host on whose machine it has to run. `None` if any will do.
     pub host: Option<NodeId>,
+    /// What has to be done first, such as "once host 1 is stopped".
+    pub when: Option<String>,
 }
 
 enum Step<'a> {
@@ -37,14 +40,17 @@ enum Step<'a> {
     Skip(LogId),
     Verify,
     Restore(LogId),
-    Rescue(NodeId),
-    RestoreRescued(LogId, NodeId),
+    /// Rescues single logs, into a directory that is named after this one.
+    Rescue(NodeId, LogId),
+    RestoreRescued(LogId, NodeId, LogId),
+    RescueAll(NodeId),
     RestoreAllRescued(NodeId),
 }
 
 impl Finding {
-    /// Returns the steps in the order in which its words name them.
-    fn steps(&self, logs: &[LogHealth]) -> Vec<Step<'_>> {
+    /// Returns the steps in the order in which its words name them. `last_lost` is the latest log
+    /// that needs a rescue. Its id never comes again, so no line reads an earlier rescue.
+    fn steps(&self, logs: &[LogHealth], last_lost: LogId) -> Vec<Step<'_>> {
         let log = self.log().unwrap_or(LogId::CATALOG);
         match (&self.cause, self.remedy) {
             (_, Some(Remedy::Unmanaged(host) | Remedy::Braked(host))) => vec![Step::Drain(host)],
@@ -55,11 +61,16 @@ impl Finding {
             (Cause::Copy(_, Trouble::ArchiveDamaged(_)), _) => vec![Step::Verify],
             (Cause::RestorerSilent(_), _) => vec![Step::Drop(log)],
             (Cause::QuorumLost { kept, .. }, _) => {
-                let steps = |&host| vec![Step::Rescue(host), Step::RestoreRescued(log, host)];
+                let steps = |&host| {
+                    vec![
+                        Step::Rescue(host, last_lost),
+                        Step::RestoreRescued(log, host, last_lost),
+                    ]
+                };
                 kept.0.first().map(steps).unwrap_or_default()
             }
             (Cause::CatalogLost { kept, .. }, _) => {
-                let steps = |&host| vec![Step::Rescue(host), Step::RestoreAllRescued(host)];
+                let steps = |&host| vec![Step::RescueAll(host), Step::RestoreAllRescued(host)];
                 kept.0.first().map(steps).unwrap_or_default()
             }
             (Cause::AllCopiesLost { .. }, _) => vec![Step::Restore(log)],
@@ -104,17 +115,29 @@ impl Step<'_> {
             Self::Skip(log) => (format!("skip {}", name(log)?), None),
             Self::Verify => ("verify".to_owned(), None),
             Self::Restore(log) => (format!("restore {}", name(log)?), None),
-            Self::Rescue(host) => (format!("rescue --to {RESCUED}"), Some(host)),
-            Self::RestoreRescued(log, host) => {
-                let words = format!("restore --from {RESCUED} {}", name(log)?);
+            Self::Rescue(host, last) => (format!("rescue --to {RESCUED}-{last}"), Some(host)),
+            Self::RestoreRescued(log, host, last) => {
+                let words = format!("restore --from {RESCUED}-{last} {}", name(log)?);
                 (words, Some(host))
             }
+            Self::RescueAll(host) => (format!("rescue --to {RESCUED}"), Some(host)),
             Self::RestoreAllRescued(host) => {
                 (format!("restore --all --from {RESCUED}"), Some(host))
             }
         };
         let line = format!("{console} {words}");
-        Some(CommandLine { line, host })
+        let when = self.when();
+        Some(CommandLine { line, host, when })
+    }
+
+    fn when(&self) -> Option<String> {
+        Some(match self {
+            Self::Rescue(host, _) => format!("once host {host} is stopped"),
+            Self::RestoreRescued(_, host, _) => format!("once host {host} runs again"),
+            Self::RescueAll(_) => "once all hosts are stopped".to_owned(),
+            Self::RestoreAllRescued(_) => "once all hosts run on empty directories".to_owned(),
+            _ => return None,
+        })
     }
 }
 
@@ -124,10 +147,24 @@ fn argument(text: &str) -> String {
     let end_of_flags = if text.starts_with('-') { "-- " } else { "" };
     let is_plain = |char: char| char.is_ascii_alphanumeric() || "-_./:@+".contains(char);
     if text.chars().all(is_plain) {
-        format!("{end_of_flags}{text}")
-    } else {
-        format!("{end_of_flags}'{}'", text.replace('\'', r"'\''"))
+        return format!("{end_of_flags}{text}");
     }
+    let mut quoted = format!("{end_of_flags}'");
+    for char in text.chars() {
+        if char == '\'' {
+            quoted.push_str(r"'\''");
+        } else if char.is_control() || char.escape_debug().len() > 2 {
+            // It cannot be seen, and may turn the rest of the line around.
+            quoted.push_str("'\"$(printf '");
+            for byte in char.to_string().bytes() {
+                let _ = write!(quoted, "\\{byte:03o}");
+            }
+            quoted.push_str("')\"'");
+        } else {
+            quoted.push(char);
+        }
+    }
+    quoted + "'"
 }
 
 impl Health {
@@ -138,8 +175,13 @@ impl Health {
         self.findings.extend(notes);
         let names = self.logs.iter().map(|log| (log.id, log.name.as_str()));
         let names: HashMap<_, _> = names.collect();
+        let lost = self
+            .findings
+            .iter()
+            .filter(|finding| finding.cause.needs_rescue());
+        let last_lost = lost.filter_map(Finding::log).max().unwrap_or_default();
         for finding in &mut self.findings {
-            let steps = finding.steps(&self.logs);
+            let steps = finding.steps(&self.logs, last_lost);
             let lines = steps.iter().filter_map(|step| step.line(console, &names));
             finding.commands = lines.collect();
             finding.reader = Reader::Console;
@@ -157,6 +199,10 @@ impl Health {
     /// Returns a note for each duty whose last command is missing. A program without a console
     /// makes those calls at a time of its own choice, so it gets no such notes.
     fn open_duties(&self) -> Vec<Finding> {
+        // A catalog without a quorum takes no order, and may not know where the copies are.
+        if !self.catalog.serves {
+            return Vec::new();
+        }
         let note = |about, cause| Finding::of_server(about, cause, Level::Note);
         let switches = self.kinds.iter().filter_map(|kind| {
             let cause = Cause::SwitchDue {
@@ -165,8 +211,7 @@ impl Health {
             };
             Some(note(Subject::Cluster, cause))
         });
-        // A catalog without a quorum takes no order, and may not know where the copies are.
-        let hosts = self.hosts.iter().filter(|_| self.catalog.serves);
+        let hosts = self.hosts.iter();
         let empty = hosts.filter(|host| host.copies == 0 && !self.catalog.hosts.contains(&host.id));
         let removals = empty.filter_map(|host| {
             let cause = match host.state {
@@ -185,4 +230,5 @@ fn a_name_is_one_argument_whatever_it_holds() {
     assert_eq!(argument("acme-1"), "acme-1");
     assert_eq!(argument("--all"), "-- --all");
     assert_eq!(argument("o'neil; $(id)"), r"'o'\''neil; $(id)'");
+    assert_eq!(argument("é\u{202e}"), r#"'é'"$(printf '\342\200\256')"''"#);
 }

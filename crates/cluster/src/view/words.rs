@@ -246,7 +246,8 @@ table! {
                  recover, then use restore --replace-shard {log}",
         console: "keep the directory of {kept}, which has the remaining data. Unless {empty} can \
                   get the former disks back: stop {kept}, rescue its logs, start it again, and \
-                  restore this log. That discards the writes that only the lost copies had";
+                  restore this log. That discards the writes that only the lost copies had. The \
+                  rescue fails for other logs that have no copy there";
     Self::CatalogLost { needed, present, empty, kept } => "quorum_lost",
         "it needs {needed} live copies, and has {present}. Too many copies have lost data to catch \
          up, on {empty}",
@@ -276,7 +277,9 @@ table! {
     Self::Electing => "no_leader", "it has no leader, and is about to get one";
     Self::NoPrimary { best: Some(host) } => "no_leader", "it has no primary",
         step: "start that, or promote the copy on host {host}",
-        server: "start that, or promote the copy on host {host} with {order} PROMOTE";
+        server: "start that, or promote the copy on host {host} with {order} PROMOTE",
+        console: "start the host of the former primary. Or promote the copy on host {host}, which \
+                  may discard the writes that only the primary had";
     Self::NoPrimary { best: None } => "no_leader", "it has no primary",
         step: "start that, or wait until the copies have told which one to promote";
     Self::HearsNoLeader { host, is_learner: true, .. } if log == LogId::CATALOG => "no_leader",
@@ -350,7 +353,8 @@ table! {
                that thread";
     Self::NotAdded { host, why, .. } => "not_added", "host {host} waits to be added: {why}",
         step: "remove that cause, or stop host {host}",
-        console: "add host {host} if it belongs to this cluster, or else stop it";
+        console: "if host {host} belongs to this cluster, add it, as the status of each member \
+                  shows. Otherwise stop it";
     Self::Refusal { hosts, why } => "refusal", "on {hosts}: {why}",
         step: "compare the settings of {hosts} with those of the other side";
     Self::CutOffFromCatalog { host, leader } => "cut_off",

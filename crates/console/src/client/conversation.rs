@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::Client;
 use crate::Result;
-use crate::link::{Frame, Link};
+use crate::link::{Frame, Link, lost};
 
 /// The only files that a command lets the host read or write.
 #[derive(Clone, Copy, Default)]
@@ -31,7 +31,11 @@ impl Client<'_> {
                     Files {
                         sent: Some(path), ..
                     },
-                ) => link.peer.send_file(path).await?,
+                ) => match link.peer.send_file(path).await {
+                    // The last frame of the host says why it has taken no more.
+                    Err(failure) if failure == lost() => {}
+                    sent => sent?,
+                },
                 (
                     Frame::Data(first),
                     Files {

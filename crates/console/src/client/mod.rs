@@ -122,8 +122,8 @@ impl Client<'_> {
             Command::Show { .. } => self.show(&words).await,
             Command::Backup(backup) => self.backup(backup, &words).await,
             Command::Restore(restore) => self.restore(restore, words).await,
-            Command::Wait { .. } => {
-                let link = self.connect_patiently().await?;
+            Command::Wait { timeout } => {
+                let link = self.connect_patiently(*timeout).await?;
                 self.ask(link, &words, Files::default()).await
             }
             _ => {
@@ -137,8 +137,8 @@ impl Client<'_> {
         socket::connect(&self.global.socket_dir()).await
     }
 
-    async fn connect_patiently(&self) -> Result<Link> {
-        let until = Instant::now() + START_TIMEOUT;
+    async fn connect_patiently(&self, timeout: Option<Duration>) -> Result<Link> {
+        let until = Instant::now() + START_TIMEOUT.min(timeout.unwrap_or(START_TIMEOUT));
         loop {
             match self.connect().await {
                 Err(_) if Instant::now() < until => sleep(START_TIMEOUT / 100).await,

@@ -2,6 +2,7 @@
 
 use std::sync::Mutex;
 
+use bytes::Bytes;
 use quorate::archive::{Archive, ArchiveError, Moment, Offline, Span};
 use quorate::{FeedEntry, Position, Timestamp};
 use serde_json::json;
@@ -137,17 +138,15 @@ impl Client<'_> {
         let archive = self.open(&choice.source, Some(name)).await?;
         let until = choice.until.unwrap_or_default();
         let machine = machine_of(self.console, &archive, name, until).await?;
+        let count = choice
+            .last
+            .or(choice.since.map(|_| usize::MAX))
+            .unwrap_or(LAST_COMMANDS);
         let mut commands = match choice.since {
             Some(since) => archive.commands(name, since, until).await?,
-            None => {
-                last_commands(&archive, name, until, choice.last.unwrap_or(LAST_COMMANDS)).await?
-            }
+            None => last_commands(&archive, name, until, count).await?,
         };
-        commands.drain(
-            ..commands
-                .len()
-                .saturating_sub(choice.last.unwrap_or(usize::MAX)),
-        );
+        commands.drain(..commands.len().saturating_sub(count));
         let rows = commands.iter().map(|entry| {
             let time = moments::show(entry.time.unwrap_or_default());
             [
@@ -245,36 +244,42 @@ impl Client<'_> {
     }
 }
 
-/// Returns the last commands up to a moment. It reads ever longer parts of the span with that
-/// moment, because the span may hold a week of commands.
+/// Returns at least the last `count` commands up to a moment, if the archive has so many.
 async fn last_commands(
     archive: &Archive,
     name: &str,
     until: Moment,
     count: usize,
-) -> Result<Vec<FeedEntry<bytes::Bytes>>> {
-    let spans = archive.spans(name).await?;
-    let span = spans.iter().rfind(|span| match until {
+) -> Result<Vec<FeedEntry<Bytes>>> {
+    let mut spans = archive.spans(name).await?;
+    spans.retain(|span| match until {
         Moment::Index(index) => span.first.position <= index,
         Moment::Time(time) => span.first.time <= time,
         Moment::Point(point) => span.first.time <= point.time,
         _ => true,
     });
-    let Some(span) = span else {
-        return Ok(Vec::new());
-    };
-    let mut reach = 2 * count.min(1 << 40) as u64 + 1;
-    loop {
-        let (from, is_whole) = reach_back(span, until, reach);
-        let mut commands = archive.commands(name, from, until).await?;
-        // A former log with that name may have had the same indexes.
-        commands.retain(|command| command.time >= Some(span.first.time));
-        if is_whole || commands.len() >= count {
-            commands.drain(..commands.len().saturating_sub(count));
-            return Ok(commands);
+    let mut all = Vec::new();
+    let mut until = until;
+    while let Some(span) = spans.pop().filter(|_| all.len() < count) {
+        // In ever longer parts, because a span may hold a week of commands.
+        let mut reach = 2 * count.min(1 << 40) as u64 + 1;
+        loop {
+            let (from, is_whole) = reach_back(&span, until, reach);
+            let mut commands = archive.commands(name, from, until).await?;
+            // Another log with that name may have had the same indexes.
+            let times = Some(span.first.time)..=Some(span.last.time);
+            commands.retain(|command| times.contains(&command.time));
+            if is_whole || commands.len() >= count {
+                all.splice(..0, commands);
+                break;
+            }
+            reach = reach.saturating_mul(8);
         }
-        reach = reach.saturating_mul(8);
+        until = spans
+            .last()
+            .map_or(until, |former| Moment::Index(former.last.position));
     }
+    Ok(all)
 }
 
 /// Returns the moment that lies so many entries, or else milliseconds, before `until`. Returns

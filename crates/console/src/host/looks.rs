@@ -5,14 +5,17 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use quorate::node::Goal;
-use quorate::{FindingLevel, Health, LogHealth, NodeId};
+use quorate::{ClusterError, FindingLevel, Health, LogHealth, NodeId};
 use tokio::time::{sleep, timeout};
 
 use super::session::Session;
 use crate::Result;
 use crate::arguments::{Logs, Sort};
 use crate::failure::{Failure, UNKNOWN};
-use crate::output::{PROGRESS_EVERY, counted, list, size, table};
+use crate::output::{PROGRESS_EVERY, counted, escape, list, size, table};
+
+/// Time between two looks at the goal of an order.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 impl Session {
     pub(super) async fn hosts(&self) -> Result {
@@ -81,41 +84,104 @@ impl Session {
         self.done(&format!("host {id} can stop")).await
     }
 
-    /// Waits until the cluster has settled in a state that `is_done`, and says what is left.
-    pub(super) async fn wait(
-        &self,
-        time_max: Option<Duration>,
-        is_done: impl Fn(&Health) -> bool + Sync,
-    ) -> Result {
+    /// Waits for a goal, and says what is left.
+    pub(super) async fn wait(&self, time_max: Option<Duration>, goal: Awaited<'_>) -> Result {
         let cluster = self.cluster();
-        let settled = async {
-            while !is_done(&cluster.until_settled().await?) {}
+        let reached = async {
+            if goal == Awaited::All {
+                cluster.until_settled().await?;
+            }
+            while !goal.is_met(&cluster.health().await) {
+                sleep(LOOK_EVERY).await;
+            }
             Ok(())
         };
         let tell = async {
             loop {
                 sleep(PROGRESS_EVERY).await;
-                self.note(format!(
-                    "waiting: {}",
-                    what_is_left(&cluster.health().await)
-                ))
-                .await?;
+                let left = goal.what_is_left(&cluster.health().await);
+                self.note(format!("waiting: {left}")).await?;
             }
         };
         let wait = self.while_connected(async {
             tokio::select! {
-                settled = settled => settled,
+                biased;
+                _ = cluster.stopped() => Err(ClusterError::Stopped.into()),
+                reached = reached => reached,
                 failure = tell => failure,
             }
         });
         if let Ok(waited) = timeout(time_max.unwrap_or(Duration::MAX), wait).await {
             return waited?;
         }
-        let left = what_is_left(&cluster.health().await);
+        let left = goal.what_is_left(&cluster.health().await);
         Err(Failure::new(
             UNKNOWN,
             format_args!("the time is up: {left}"),
         ))
+    }
+}
+
+/// The goal of a wait. That of an order leaves out the troubles of other logs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Awaited<'a> {
+    All,
+    Log(&'a str),
+    Drained(NodeId),
+    Removed(NodeId),
+    /// The version of a kind.
+    Version(&'a str, u16),
+}
+
+impl Awaited<'_> {
+    /// Returns `true` if a log keeps it from being met.
+    fn waits_for(self, log: &LogHealth) -> bool {
+        match self {
+            Self::All => !is_in_place(log),
+            Self::Log(name) => log.name == name && !is_in_place(log),
+            Self::Drained(host) | Self::Removed(host) => {
+                log.hosts.contains(&host) || log.copies.iter().any(|copy| copy.host == host)
+            }
+            Self::Version(kind, version) => log.kind == kind && log.version < Some(version),
+        }
+    }
+
+    pub(super) fn is_met(self, health: &Health) -> bool {
+        let mut hosts = health.hosts.iter();
+        let mut kinds = health.kinds.iter();
+        let is_met = match self {
+            Self::All => health.is_settled(),
+            Self::Log(_) => true,
+            Self::Drained(id) => !health.catalog.hosts.contains(&id),
+            Self::Removed(id) => hosts.all(|host| host.id != id),
+            Self::Version(name, version) => {
+                kinds.any(|kind| kind.name == name && kind.version >= version)
+            }
+        };
+        // A host that has ended knows nothing.
+        is_met && !health.hosts.is_empty() && !health.logs.iter().any(|log| self.waits_for(log))
+    }
+
+    fn what_is_left(self, health: &Health) -> String {
+        let open: Vec<_> = health
+            .logs
+            .iter()
+            .filter(|log| self.waits_for(log))
+            .collect();
+        let count = counted(open.len(), "log");
+        let first = open.first().and_then(|log| Some((log, log.unmet.first()?)));
+        let mut findings = health.findings.iter();
+        let left = match (
+            first,
+            findings.find(|finding| finding.goal != Some(Goal::Leader)),
+        ) {
+            (Some((log, unmet)), _) => {
+                format!("{count} to go, such as {:?}: {}", log.name, unmet.why)
+            }
+            (None, Some(finding)) => format!("{count} to go, and `status` says: {finding}"),
+            (None, None) => format!("{count} to go"),
+        };
+        escape(&left, false).into_owned()
     }
 }
 
@@ -132,22 +198,6 @@ fn state_of(log: &LogHealth) -> Option<&'static str> {
     } else {
         (!is_in_place(log)).then_some("changing")
     }
-}
-
-fn what_is_left(health: &Health) -> String {
-    let open = health.logs.iter().filter(|log| !is_in_place(log)).count();
-    let mut left = format!(
-        "{open} of {} not in place",
-        counted(health.logs.len(), "log")
-    );
-    let mut findings = health.findings.iter();
-    if let Some(finding) = findings.find(|finding| finding.goal != Some(Goal::Leader)) {
-        left = format!(
-            "{left}; {}",
-            crate::output::escape(&finding.to_string(), false)
-        );
-    }
-    left
 }
 
 fn or_dash(value: Option<impl ToString>) -> String {

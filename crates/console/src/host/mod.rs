@@ -1,6 +1,7 @@
 //! The host's side: it runs orders, and looks at the present.
 
 mod looks;
+mod losses;
 mod orders;
 mod restores;
 mod session;
@@ -15,6 +16,7 @@ use std::time::Duration;
 use quorate::Cluster;
 use tokio::time::{sleep, timeout};
 
+use self::looks::Awaited;
 use self::session::{Session, Underway};
 use crate::Result;
 use crate::arguments::{self, Command};
@@ -97,7 +99,7 @@ impl Session {
             Command::Hosts => self.hosts().await,
             Command::OkToStop => self.ok_to_stop().await,
             Command::Wait { timeout } => {
-                self.wait(timeout, |_| true).await?;
+                self.wait(timeout, Awaited::All).await?;
                 self.done("all logs serve, and have their copies").await
             }
             Command::Order(order) => self.order(order).await,

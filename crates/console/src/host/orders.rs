@@ -6,6 +6,7 @@ use std::sync::Arc;
 use quorate::node::HostState;
 use quorate::{Health, HostHealth, LogHealth, LogSpec, NodeId, Policy, Position};
 
+use super::looks::Awaited;
 use super::session::Session;
 use crate::arguments::{Goals, Order, Wait};
 use crate::failure::{Failure, UNKNOWN};
@@ -19,9 +20,35 @@ const SKIPPED_SHOWN_MAX: usize = 10;
 const COMMAND_CHARS_MAX: usize = 1000;
 
 impl Goals {
+    /// Returns a spec with these goals, and otherwise those of `spec`. Another policy comes with
+    /// the default copies.
     pub(super) fn apply_to(&self, spec: LogSpec) -> LogSpec {
-        let spec = self.policy.map_or(spec, LogSpec::new);
+        let other_policy = self.policy.filter(|policy| *policy != spec.policy());
+        let spec = other_policy.map_or(spec, LogSpec::new);
         self.copies.into_iter().fold(spec, LogSpec::copies)
+    }
+
+    /// Returns a warning for each of these goals that is less safe than that of a present log.
+    pub(super) fn warnings(&self, log: &LogHealth) -> Vec<String> {
+        let LogHealth {
+            name,
+            wanted_copies,
+            ..
+        } = log;
+        // The cluster refuses to have no copy.
+        let fewer = self
+            .copies
+            .filter(|copies| (1..*wanted_copies).contains(copies));
+        let fewer = fewer.map(|copies| {
+            format!("That lowers the copies of log {name:?} from {wanted_copies} to {copies}.")
+        });
+        let unsafe_policy = self
+            .policy
+            .filter(|policy| log.policy.keeps_acknowledged() && !policy.keeps_acknowledged());
+        let unsafe_policy = unsafe_policy.map(|policy| {
+            format!("Under {policy}, log {name:?} can lose acknowledged writes when a host fails.")
+        });
+        fewer.into_iter().chain(unsafe_policy).collect()
     }
 }
 
@@ -51,24 +78,29 @@ impl Session {
             Order::Drop { log } => self.drop_log(&log).await,
             Order::Policy { log, policy, wait } => self.set_policy(&log, policy, wait).await,
             Order::Copies { log, copies, wait } => {
-                self.confirm_copies(&log, copies).await?;
+                self.confirm_goals(&log, None, Some(copies)).await?;
                 let what = format!("set the copies of log {log:?} to {copies}");
                 self.begin(what, cluster.set_copies(&log, copies)).await?;
                 self.ordered(
                     wait,
+                    Awaited::Log(&log),
                     &format!("the number of copies of log {log:?} is {copies}"),
                 )
                 .await
             }
             Order::Move { log, hosts, wait } => {
                 let hosts: Vec<_> = hosts.into_iter().map(NodeId).collect();
-                self.confirm_copies(&log, hosts.len()).await?;
+                self.confirm_goals(&log, None, Some(hosts.len())).await?;
                 let moved = cluster.move_to(&log, &hosts);
                 let hosts = list(&hosts);
                 self.begin(format!("move log {log:?} to hosts {hosts}"), moved)
                     .await?;
-                self.ordered(wait, &format!("log {log:?} is on hosts {hosts}"))
-                    .await
+                self.ordered(
+                    wait,
+                    Awaited::Log(&log),
+                    &format!("log {log:?} is on hosts {hosts}"),
+                )
+                .await
             }
             Order::Promote { log, host, force } => self.promote(&log, host, force).await,
             Order::Switch { kind, wait } => self.switch(kind.as_deref(), wait).await,
@@ -89,22 +121,13 @@ impl Session {
     }
 
     /// Ends an order that the catalog has taken, and whose `goal` the cluster then sees to.
-    async fn ordered(&self, wait: Wait, goal: &str) -> Result {
-        self.ordered_until(wait, goal, |_| true).await
-    }
-
-    async fn ordered_until(
-        &self,
-        wait: Wait,
-        goal: &str,
-        is_done: impl Fn(&Health) -> bool + Sync,
-    ) -> Result {
+    async fn ordered(&self, wait: Wait, awaited: Awaited<'_>, goal: &str) -> Result {
         if !wait.wait {
             return self
                 .done(&format!("ordered: `wait` returns once {goal}"))
                 .await;
         }
-        self.wait(None, is_done).await?;
+        self.wait(None, awaited).await?;
         self.done(goal).await
     }
 
@@ -118,15 +141,20 @@ impl Session {
         };
         let added = self.cluster().add(host, address);
         self.begin(format!("add host {host}"), added).await?;
-        self.ordered(wait, &format!("host {host} is active")).await
+        self.ordered(wait, Awaited::All, &format!("host {host} is active"))
+            .await
     }
 
     async fn drain(&mut self, host: NodeId, wait: Wait) -> Result {
         self.confirm_leave(host).await?;
         self.begin(format!("drain host {host}"), self.cluster().drain(host))
             .await?;
-        self.ordered(wait, &format!("host {host} has no copies"))
-            .await
+        self.ordered(
+            wait,
+            Awaited::Drained(host),
+            &format!("host {host} has no copies"),
+        )
+        .await
     }
 
     async fn remove(&mut self, host: NodeId, wait: Wait) -> Result {
@@ -134,12 +162,11 @@ impl Session {
         self.begin(format!("remove host {host}"), self.cluster().remove(host))
             .await?;
         let goal = format!("host {host} is removed");
-        let is_gone = |health: &Health| member(health, host).is_err();
         if host == self.cluster().id() && wait.wait {
             let why = "ordered. This host ends once it is removed, so `wait` on another one";
             return Err(Failure::new(UNKNOWN, why));
         }
-        self.ordered_until(wait, &goal, is_gone).await
+        self.ordered(wait, Awaited::Removed(host), &goal).await
     }
 
     /// Asks if too few hosts remain for the present copies.
@@ -171,15 +198,18 @@ impl Session {
         .await
     }
 
-    async fn confirm_copies(&mut self, name: &str, copies: usize) -> Result {
+    async fn confirm_goals(
+        &mut self,
+        name: &str,
+        policy: Option<Policy>,
+        copies: Option<usize>,
+    ) -> Result {
         let log = self.log(name).await?;
-        let present = log.wanted_copies;
-        // The cluster refuses to have no copy.
-        if copies >= present || copies == 0 {
+        let warnings = Goals { policy, copies }.warnings(&log);
+        if warnings.is_empty() {
             return Ok(());
         }
-        let warning = format!("That lowers the copies of log {name:?} from {present} to {copies}.");
-        self.confirm_for(&log, warning).await
+        self.confirm_for(&log, warnings.join("\n")).await
     }
 
     async fn drop_log(&mut self, name: &str) -> Result {
@@ -205,18 +235,16 @@ impl Session {
     }
 
     async fn set_policy(&mut self, name: &str, policy: Policy, wait: Wait) -> Result {
-        let log = self.log(name).await?;
-        if log.policy.keeps_acknowledged() && !policy.keeps_acknowledged() {
-            let warning = format!(
-                "Under {policy}, log {name:?} can lose acknowledged writes when a host fails."
-            );
-            self.confirm_for(&log, warning).await?;
-        }
+        self.confirm_goals(name, Some(policy), None).await?;
         let what = format!("set the policy of log {name:?} to {policy}");
         self.begin(what, self.cluster().set_policy(name, policy))
             .await?;
-        self.ordered(wait, &format!("log {name:?} has the policy {policy}"))
-            .await
+        self.ordered(
+            wait,
+            Awaited::Log(name),
+            &format!("log {name:?} has the policy {policy}"),
+        )
+        .await
     }
 
     async fn promote(&mut self, name: &str, host: Option<u64>, is_forced: bool) -> Result {
@@ -226,11 +254,11 @@ impl Session {
                 format_args!("this is host {own}: run the command on the machine of host {host}");
             return Err(Failure::refused(why));
         }
-        if is_forced {
-            let log = self.log(name).await?;
+        let log = self.log(name).await?;
+        if is_forced || !log.policy.keeps_acknowledged() {
             let warning = format!(
-                "That discards each write to log {name:?} that the copy on host {own} lacks. Only \
-                 the silent copies could tell how many those are."
+                "That discards each write to log {name:?} that the copy on host {own} lacks, also \
+                 an acknowledged one. Only the former primary could tell how many those are."
             );
             self.confirm_for(&log, warning).await?;
         }
@@ -264,7 +292,8 @@ impl Session {
         if self.begin(what, machine.switch(&host.cluster)).await? && !wait.wait {
             self.done(&goal).await
         } else if wait.wait {
-            self.ordered_until(wait, &goal, is_in_force).await
+            self.ordered(wait, Awaited::Version(kind, version), &goal)
+                .await
         } else {
             let why =
                 "ordered, but the switch waits until all hosts run that version: see `status`";

@@ -1,31 +1,26 @@
-//! Restores, and the number of the writes that one discards.
+//! Restores from an archive and from a backup.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
-use quorate::archive::{self, Archive, Moment};
+use quorate::archive::{self, Archive, ArchiveError, Moment};
+use quorate::node::HostState;
 use quorate::{Cluster, LogHealth, LogSpec, Position};
-use tokio::time::timeout;
 
 use super::session::Session;
-use crate::arguments::{Restore, Source};
+use crate::arguments::{Goals, Restore, Source};
 use crate::failure::{DAMAGED, Failure};
 use crate::link::{Frame, lost};
 use crate::machines::Present;
-use crate::output::{counted, reports};
+use crate::output::{quoted, reports};
 use crate::{Result, socket, store};
-
-/// Longest wait for the last index of a log. A warning can do without it.
-const INDEX_TIMEOUT: Duration = Duration::from_secs(3);
-/// Indexes that lie further apart belong to different logs: a restore leaves out twice as many.
-const SAME_LOG_WITHIN: u64 = 1 << 35;
 
 impl Session {
     pub(super) async fn restore(&mut self, restore: &Restore) -> Result {
         match &restore.log {
             Some(name) if restore.file.is_some() => self.restore_file(name, restore).await,
             Some(name) => self.restore_moment(name, restore).await,
-            None => self.restore_all(restore).await,
+            None => self.restore_all(&restore.when.source).await,
         }
     }
 
@@ -40,67 +35,82 @@ impl Session {
     }
 
     async fn restore_moment(&mut self, name: &str, order: &Restore) -> Result {
-        let source = &order.when.source;
-        let archive = self.archive(source, true).await?;
+        let archive = self.archive(&order.when.source, true).await?;
         let moment = order.when.moment();
         let mut restore = archive::Restore::log(name).at(moment);
-        if order.goals.policy.is_some() || order.goals.copies.is_some() {
-            let logs = archive.logs().await?;
-            let archived = logs.into_iter().rfind(|log| log.name == name);
-            restore = restore.spec(
-                order
-                    .goals
-                    .apply_to(archived.map(|log| log.spec).unwrap_or_default()),
-            );
-        }
-        if let Some(new_name) = &order.new_name {
-            restore = restore.named(new_name);
-        } else if let Some(log) = self.find(name).await {
-            let last = async || Some(archive.spans(name).await.ok()?.last()?.last);
+        let mut last = None;
+        let present = match &order.new_name {
+            Some(new_name) => {
+                restore = restore.named(new_name);
+                None
+            }
+            None => self.find(name).await,
+        };
+        if let Some(log) = present {
+            let latest = async || Some(archive.spans(name).await.ok()?.last()?.last);
             let end = match moment {
-                Moment::Latest => last().await.map_or(moment, Moment::Point),
+                Moment::Latest => latest().await.map_or(moment, Moment::Point),
                 _ => moment,
             };
-            self.confirm_discard(&log, Some(end)).await?;
-            restore = restore.replacing();
+            last = self.confirm_discard(&log, Some(end), &order.goals).await?;
+            // The goals in the archive may be some seconds old.
+            restore = restore
+                .replacing()
+                .spec(spec_of(self.cluster(), &log, &order.goals));
+        } else if order.goals.policy.is_some() || order.goals.copies.is_some() {
+            let archived = archive
+                .logs()
+                .await?
+                .into_iter()
+                .rfind(|log| log.name == name);
+            let spec = archived.map(|log| log.spec).unwrap_or_default();
+            restore = restore.spec(order.goals.apply_to(spec));
         }
         let what = format!("restore log {name:?} to {moment}");
         let restored = self
             .begin(what, self.cluster().restore_from(&archive, restore))
             .await?;
-        self.done(&format!("restored {restored}")).await
+        let end = Moment::Point(restored.point);
+        self.restored(name, &restored.to_string(), end, last).await
     }
 
-    async fn restore_all(&mut self, order: &Restore) -> Result {
-        let archive = self.archive(&order.when.source, false).await?;
-        let host = Arc::clone(&self.host);
-        if order.replace {
-            let archived = archive.logs().await?;
-            let health = host.cluster.health().await;
-            let names: std::collections::HashSet<_> =
-                archived.iter().map(|log| &log.name).collect();
-            let logs = health
-                .logs
-                .iter()
-                .filter(|log| names.contains(&log.name))
-                .count();
-            self.confirm(format!(
-                "That replaces up to {}, and discards all their writes that the archived states lack.",
-                counted(logs, "log")
+    async fn restore_all(&mut self, source: &Source) -> Result {
+        let archive = self.archive(source, false).await?;
+        let restored = async { Ok::<_, Failure>(self.cluster().restore_all(&archive).await) };
+        let restored = self.begin("restore all logs".to_owned(), restored).await?;
+        let is_incomplete = matches!(restored, Err(ArchiveError::Incomplete { .. }));
+        let (text, outcome) = reports(restored, "restored", self.is_json);
+        self.print(&text).await?;
+        if is_incomplete {
+            let flags = self.flags_for_one_log(source, &archive).await;
+            self.note(format!(
+                "A log that has taken writes is left alone. `backup LOG` saves those, and `restore \
+                 {flags}LOG` then discards them."
             ))
             .await?;
         }
-        let restored = async {
-            Ok::<_, Failure>(if order.replace {
-                host.cluster.restore_all_replacing(&archive).await
-            } else {
-                host.cluster.restore_all(&archive).await
-            })
-        };
-        let restored = self.begin("restore all logs".to_owned(), restored).await?;
-        let (text, outcome) = reports(restored, "restored", self.is_json);
-        self.print(&text).await?;
         outcome
+    }
+
+    /// Returns the flags with which the restore of one log reads the same cluster as that of all.
+    async fn flags_for_one_log(&self, source: &Source, archive: &Archive) -> String {
+        let own = self
+            .cluster()
+            .archive()
+            .await
+            .ok()
+            .and_then(|own| own.cluster());
+        let logs = archive.logs().await.unwrap_or_default();
+        let mut clusters: BTreeSet<_> = logs.iter().map(|log| log.cluster).collect();
+        clusters.retain(|cluster| Some(*cluster) != own);
+        let from = source
+            .from
+            .iter()
+            .map(|place| format!("--from {} ", quoted(place.as_ref())));
+        let cluster = clusters
+            .first()
+            .map(|cluster| format!("--cluster {cluster} "));
+        from.chain(cluster).collect()
     }
 
     async fn restore_file(&mut self, name: &str, order: &Restore) -> Result {
@@ -119,7 +129,9 @@ impl Session {
             .map_err(|why| Failure::new(DAMAGED, format_args!("that is no backup: {why}")))?;
         let machine = host.machines.for_new_log(Some(&backup.kind))?;
         let present = self.find(name).await;
-        let mut spec = LogSpec::default();
+        let end = Moment::Index(backup.position);
+        let mut spec = order.goals.apply_to(LogSpec::default());
+        let mut last = None;
         if let Some(log) = &present {
             if let Some(other) = backup.log.as_ref().filter(|other| *other != name) {
                 self.note(format!(
@@ -128,104 +140,83 @@ impl Session {
                 .await?;
             }
             let is_own = backup.log.as_deref() == Some(name);
-            self.confirm_discard(log, is_own.then_some(Moment::Index(backup.position)))
+            last = self
+                .confirm_discard(log, is_own.then_some(end), &order.goals)
                 .await?;
-            spec = spec_of(&host.cluster, log);
+            spec = spec_of(&host.cluster, log, &order.goals);
         }
         let log = Present {
             cluster: &host.cluster,
             name,
         };
-        let restored = machine.restore(log, order.goals.apply_to(spec), &path, present.is_some());
+        let restored = machine.restore(log, spec, &path, present.is_some());
         self.begin(format!("restore log {name:?} from a backup"), restored)
             .await?;
-        self.done(&format!("restored {name:?} at index {}", backup.position))
-            .await
+        let state = format!("{name:?} at index {}", backup.position);
+        self.restored(name, &state, end, last).await
     }
 
-    /// Asks before a log is set back to the moment `end`, or else to an unrelated state.
-    async fn confirm_discard(&mut self, log: &LogHealth, end: Option<Moment>) -> Result {
-        let count = match end {
-            Some(end) => self.count_writes(log, end).await,
+    /// Asks before a log is set back to the moment `end`, or else to an unrelated state. Returns
+    /// its last index if the loss can be counted.
+    async fn confirm_discard(
+        &mut self,
+        log: &LogHealth,
+        end: Option<Moment>,
+        goals: &Goals,
+    ) -> Result<Option<Position>> {
+        let (writes, last) = match end {
+            Some(end) => self.foresee_loss(log, end).await,
+            None => ("all its writes".to_owned(), None),
+        };
+        let mut warnings = goals.warnings(log);
+        warnings.push(format!(
+            "That replaces log {:?}, and discards {writes}.",
+            log.name
+        ));
+        self.confirm_for(log, warnings.join("\n")).await?;
+        Ok(last)
+    }
+
+    async fn restored(
+        &self,
+        name: &str,
+        state: &str,
+        end: Moment,
+        last: Option<Position>,
+    ) -> Result {
+        let loss = match last {
+            Some(last) => self.count_loss(name, end, last).await,
             None => None,
         };
-        let writes = match (count, end) {
-            (Some(count), _) => format!("{count} so far"),
-            (None, None) => "all its writes".to_owned(),
-            (None, Some(_)) if log.serves => {
-                "its later writes, which the archive cannot count".to_owned()
-            }
-            (None, Some(_)) => {
-                "its later writes, which cannot be counted while it is down".to_owned()
-            }
-        };
-        let warning = format!("That replaces log {:?}, and discards {writes}.", log.name);
-        self.confirm_for(log, warning).await
-    }
-
-    /// Says how many writes a log has taken behind a moment.
-    async fn count_writes(&self, log: &LogHealth, end: Moment) -> Option<String> {
-        if let Some(count) = self.count_archived(&log.name, end).await {
-            return Some(counted(count, "later write"));
-        }
-        let index = match end {
-            Moment::Index(index) => index,
-            Moment::Point(point) => point.position,
-            _ => return None,
-        };
-        // Not each entry is a write.
-        let entries = self.last_index(log).await?.0.checked_sub(index.0)?;
-        (entries < SAME_LOG_WITHIN)
-            .then(|| format!("up to {}", counted(entries as usize, "later write")))
-    }
-
-    async fn count_archived(&self, name: &str, end: Moment) -> Option<usize> {
-        let archive = self.cluster().archive().await.ok()?;
-        let last = self.upload(name).await.ok()??;
-        let from = match end {
-            Moment::Point(point) => Moment::Time(point.time),
-            other => other,
-        };
-        let commands = archive.commands(name, from, Moment::Latest).await.ok()?;
-        // The list begins with the former logs of that name, whose writes are gone already.
-        let mut above = last.0.saturating_add(1);
-        let of_present = commands.iter().rev().take_while(|command| {
-            let distance =
-                std::mem::replace(&mut above, command.position.0).checked_sub(command.position.0);
-            distance.is_some_and(|distance| (1..SAME_LOG_WITHIN).contains(&distance))
-        });
-        let later = of_present.filter(|command| match end {
-            Moment::Index(index) => command.position > index,
-            Moment::Point(point) => {
-                command.position > point.position || command.time > Some(point.time)
-            }
-            Moment::Time(time) => command.time > Some(time),
-            _ => false,
-        });
-        Some(later.count())
-    }
-
-    pub(super) async fn last_index(&self, log: &LogHealth) -> Option<Position> {
-        let asked = log.serves.then(|| self.cluster().last_index(&log.name))?;
-        timeout(INDEX_TIMEOUT, asked).await.ok()?.ok()
+        let loss = loss.map(|loss| format!(", and discarded {loss}"));
+        self.done(&format!("restored {state}{}", loss.unwrap_or_default()))
+            .await
     }
 }
 
-/// Returns the policy and the copies of a log, for the one that replaces it.
-fn spec_of(cluster: &Cluster, health: &LogHealth) -> LogSpec {
-    let mut spec = LogSpec::new(health.policy);
+/// Returns the goals of a log with the operator's changes, for the one that replaces it.
+fn spec_of(cluster: &Cluster, health: &LogHealth, changes: &Goals) -> LogSpec {
     let catalog = cluster.catalog();
     let Some(log) = catalog.logs.get(&health.id) else {
-        return spec;
+        return changes.apply_to(LogSpec::new(health.policy));
     };
-    if log.is_pinned {
-        spec = spec.hosts(log.hosts.iter().copied());
+    let mut spec = LogSpec::new(changes.policy.or(log.wanted_policy).unwrap_or(log.policy));
+    let mut hosts = log.hosts.clone();
+    hosts.sort_by_key(|host| Some(*host) != log.leader);
+    if log.is_pinned
+        && hosts
+            .iter()
+            .all(|host| catalog.state_of(*host) == HostState::Active)
+    {
+        spec = spec.hosts(hosts);
     } else if !log.has_default_copies {
         spec = spec.copies(log.copies.into());
     }
     spec = log.leader_zone.iter().fold(spec, LogSpec::leader_zone);
-    log.read_copies
-        .iter()
-        .cloned()
-        .fold(spec, LogSpec::read_copies)
+    changes.apply_to(
+        log.read_copies
+            .iter()
+            .cloned()
+            .fold(spec, LogSpec::read_copies),
+    )
 }

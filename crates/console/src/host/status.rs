@@ -140,10 +140,13 @@ fn describe(finding: &Finding, names: &HashMap<LogId, &str>, own: NodeId) -> Str
     );
     let mut place = own;
     for command in &finding.commands {
-        if let Some(host) = command.host.filter(|host| *host != place) {
+        let host = command.host.unwrap_or(place);
+        if let Some(when) = &command.when {
+            let _ = writeln!(text, "  {when}, on the machine of host {host}:");
+        } else if host != place {
             let _ = writeln!(text, "  on the machine of host {host}:");
-            place = host;
         }
+        place = host;
         let _ = writeln!(text, "    {}", escape(&command.line, false));
     }
     text

@@ -171,8 +171,8 @@ function stepLine(step) {
 /** Returns the lines to paste. A host without a console, or of an older release, has none. */
 function commandLines(findings) {
   const commands = findings.flatMap((finding) => finding.commands ?? []);
-  return commands.map(({ line, host }) => {
-    const place = element("span", "faint", `on host ${host ?? health.host}: `);
+  return commands.map(({ line, host, when }) => {
+    const place = element("span", "faint", `${when ? `${when}, ` : ""}on host ${host ?? health.host}: `);
     return element("p", "command", place, element("code", "", line));
   });
 }
