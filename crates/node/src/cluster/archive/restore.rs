@@ -19,8 +19,9 @@ use crate::cluster::view::RETRY_AFTER;
 use crate::runtime::tasks::boxed;
 use crate::{Cluster, ClusterError};
 
-/// Number of the logs that are restored together. A host takes that many new copies at once.
-const AT_ONCE: usize = 8;
+/// Number of the logs that are restored together. A host takes only eight new copies at once, but
+/// each log spends most of its time in other phases, which wait for the store or the catalog.
+const AT_ONCE: usize = 32;
 /// Time without a further archived log after which a restore of all logs waits no longer.
 const ARCHIVED_WITHIN: Duration = Duration::from_secs(10);
 const NOT_ARCHIVED: &str = "the new log is not archived yet";
