@@ -191,7 +191,9 @@ async fn old_segments_go_once_a_snapshot_covers_them() {
     })
     .await;
     cluster.stop_member(NodeId(1)).await;
-    assert!((1..=5).contains(&segments(&dir)));
+    // The journal may have finished a spare segment since.
+    let left = segments(&dir);
+    assert!((1..=6).contains(&left), "{left}");
 }
 
 fn segments(dir: &Path) -> usize {

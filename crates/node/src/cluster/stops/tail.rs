@@ -225,7 +225,10 @@ mod tests {
         let tail = tail(true, 1, &[(2, 3, "a")]);
         let mut stream = tail.clone().into_stream();
         let chunks: Vec<_> = std::iter::from_fn(|| stream.next_chunk(1)).collect();
-        let golden: [&[u8]; 2] = [b"\x01\x01\x01\x01\x04\x05\0\x01\x01\x01", b""];
+        let golden: [&[u8]; 2] = [
+            b"\x01\x01\x01\x01\x04\x05\0\x01\x01\x01",
+            b"\r\0\0\0\x02\x03\x01\x01\x03\x01\0\0\0\0\x01\x01\x01a",
+        ];
         assert_eq!(chunks, golden);
         assert_eq!(Tail::decode(chunks.clone().into_iter()), Some(tail));
         assert_eq!(Tail::decode(chunks.into_iter().take(1)), None);

@@ -220,6 +220,10 @@ pub(super) const WITH_CATALOG: &[Case] = &[
     ("switch_waits", |scene| {
         scene.order(Order::WantVersion(MACHINE.into(), 2));
     }),
+    ("switch_due", |scene| {
+        scene.has_console = true;
+        scene.configure(|settings| _ = settings.versions.insert(MACHINE.into(), 2));
+    }),
     ("version", switch_version),
     ("outdated_program", switch_version),
     ("policy", |scene| {

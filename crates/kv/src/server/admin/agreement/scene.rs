@@ -55,6 +55,8 @@ pub(super) struct Scene {
     pub(super) witness: Option<NodeId>,
     /// Member that does not answer its leader under `--peers`.
     pub(super) unanswering: Option<NodeId>,
+    /// `true` if the program has a console, and so gets notes on open duties.
+    pub(super) has_console: bool,
     pub(super) now: Instant,
     added: Vec<Finding>,
 }
@@ -69,6 +71,7 @@ impl Scene {
             hosts: BTreeMap::new(),
             witness: None,
             unanswering: None,
+            has_console: false,
             now: Instant::ZERO,
             added: Vec::new(),
         };
@@ -174,6 +177,9 @@ impl Scene {
             _ => self.hosts[&id].keeper.health(),
         };
         health.add(self.added.clone());
+        if self.has_console {
+            health.word_for_console("ledger");
+        }
         health
     }
 
