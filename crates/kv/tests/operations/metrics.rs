@@ -164,6 +164,12 @@ fn the_page_and_the_json_are_served_with_and_without_a_catalog() {
     let _third = start(3);
     shows(r#"{"host":1,"ok":true"#);
     members[0].until("QUORATE DATABASE 1 CREATE paxos\n", "+OK\r\n");
-    shows(r#""name":"shard-1","policy":"paxos/push/quorum/linearizable/fsync","serves":true"#);
+    until(|| {
+        let json = get(&metrics[0], "/health").1;
+        // The shard is the last log.
+        let (_, shard) = json.split_once(r#""name":"shard-1""#).unwrap_or_default();
+        shard.contains(r#""policy":"paxos/push/quorum/linearizable/fsync""#)
+            && shard.contains(r#""serves":true"#)
+    });
     shows(r#""policy":"paxos/pull/"#);
 }
