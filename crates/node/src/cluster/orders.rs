@@ -72,8 +72,15 @@ impl Cluster {
     /// # Cancel safety
     /// A cancelled call may still be carried out. It is safe to repeat.
     pub async fn switch_version<S: ClusterMachine>(&self) -> Result<bool, ClusterError> {
-        self.switch_to(MachineType::of::<S>(), S::LATEST_VERSION)
-            .await
+        let machine = MachineType::of::<S>();
+        let is_switched = self.switch_to(machine, S::LATEST_VERSION).await?;
+        for kind in self.0.front.kinds.names_of(machine)? {
+            if self.catalog().version_of(kind) > S::LATEST_VERSION {
+                let why = format!("a later version of {kind:?} is in force: install it");
+                return Err(ClusterError::Refused(why));
+            }
+        }
+        Ok(is_switched)
     }
 
     /// Returns a task that ends once the kinds that switch by themselves have done so.
@@ -115,6 +122,7 @@ impl Cluster {
             && matches!(self.switch_to(kind.machine, version).await, Ok(true))
     }
 
+    /// Returns `true` once this version is in force, or a later one.
     pub(super) fn switch_to(&self, machine: MachineType, version: u16) -> Pending<'_, bool> {
         Box::pin(async move {
             let kinds = self.0.front.kinds.names_of(machine)?;
@@ -123,10 +131,6 @@ impl Cluster {
             self.order(kinds.iter().map(want).collect()).await?;
             let until = self.deadline();
             for kind in kinds {
-                if self.catalog().version_of(kind) > version {
-                    let why = format!("a later version of {kind:?} is in force: install it");
-                    return Err(ClusterError::Refused(why));
-                }
                 while self.catalog().version_of(kind) < version {
                     let kind = kind.to_owned();
                     let is_due =

@@ -54,6 +54,7 @@ impl Guard {
         }
     }
 
+    #[cfg(feature = "archive")]
     pub(in crate::cluster) fn leaving_out(left_out: LeftOut) -> Self {
         Self {
             left_out,
