@@ -9,15 +9,22 @@
 //! If the successor has not taken over in time, the old primary accepts writes again. It must not do so if it has agreed to
 //! the new epoch. If the successor then fails, an operator has to promote a member. A late request to take over is valid
 //! only while the log has not grown, so no write is lost by following it.
+//!
+//! On a very slow disk, the successor may store its epoch only after the old primary has taken writes again. That epoch
+//! deposes the old primary, and the successor lacks those writes. So it hands the appointment back.
 
 use core::cmp::Reverse;
+use core::time::Duration;
 
 use quorate_core::parts::RoundTrips;
 use quorate_core::{Instant, LeadershipError, NodeId, Output, Position, Rejection, Report, Ticket};
 
 use crate::member::{Out, PrimaryBackup};
-use crate::role::{Cause, Handover, Role};
+use crate::role::{Campaign, Cause, Handover, Role};
 use crate::{Message, Point};
+
+/// Further time that a successor gets for its disk, once it has shown that it runs.
+const SLOW_DISK: Duration = Duration::from_secs(4);
 
 impl PrimaryBackup {
     pub(crate) fn on_transfer(
@@ -78,14 +85,61 @@ impl PrimaryBackup {
 
     /// Begins a transfer. The primary takes no proposals from now on.
     fn hand_over(&mut self, now: Instant, ticket: Option<Ticket>, to: NodeId, out: &mut Out) {
+        // Four round trips: missing entries, the request to take over, and the two questions of the promotion.
+        let mut timeout = RoundTrips::timeout(self.config.patience, self.trips.to(to) * 4);
+        if self.was_too_slow(now, to) {
+            timeout += SLOW_DISK;
+        }
         self.handover = Some(Handover {
             ticket,
             to,
             told: false,
-            // Four round trips: missing entries, the request to take over, and the two questions of the promotion.
-            until: now + RoundTrips::timeout(self.config.patience, self.trips.to(to) * 4),
+            has_begun: false,
+            until: now + timeout,
         });
         self.tell_successor(out);
+    }
+
+    /// Returns `true` if the last transfer to a member has just failed, although that member answers.
+    fn was_too_slow(&self, now: Instant, to: NodeId) -> bool {
+        let Role::Primary(primary) = &self.role else {
+            return false;
+        };
+        let heard = primary.peer(to).and_then(|peer| peer.heard);
+        let has_failed =
+            |(member, at): (NodeId, Instant)| member == to && now.since(at) < SLOW_DISK;
+        primary.failed.is_some_and(has_failed)
+            && heard.is_some_and(|heard| now.since(heard) < self.config.patience)
+    }
+
+    /// Gives the successor time to store its epoch, if it is the member that has asked for the last entry.
+    pub(crate) fn await_successor(&mut self, now: Instant, from: NodeId) {
+        if let Some(handover) = &mut self.handover
+            && handover.to == from
+            && !core::mem::replace(&mut handover.has_begun, true)
+        {
+            handover.until = handover.until.max(now + self.config.patience + SLOW_DISK);
+        }
+    }
+
+    /// Returns the appointment to the former primary, which has gone on. Returns `false` if this member should give up.
+    ///
+    /// This member never leads in its epoch afterwards: its log cannot grow, and the answers stay.
+    pub(crate) fn hands_back(&mut self, campaign: &Campaign, out: &mut Out) -> bool {
+        let Some(former) = campaign.cause.former() else {
+            return false;
+        };
+        let Some(last) = campaign.answer_of(former) else {
+            // Unless writes need a quorum, only the former primary is sure to have them all.
+            return !(campaign.late && self.asks_a_quorum());
+        };
+        let is_ahead = |(_, other): &(NodeId, Point)| other.is_ahead_of(last);
+        if campaign.answers.iter().any(is_ahead) {
+            return false;
+        }
+        let epoch = campaign.epoch;
+        self.send(former, Message::Handover { epoch, last }, out);
+        true
     }
 
     /// Begins a transfer by a primary that has no vote any more, again and again until one succeeds.
@@ -129,7 +183,7 @@ impl PrimaryBackup {
     /// Handles the primary's request to take over.
     pub(crate) fn on_handover(&mut self, now: Instant, from: NodeId, last: Point, out: &mut Out) {
         // A primary that serves has an entry of its own epoch.
-        if last.epoch < self.agreed.standing.epoch && self.asks_a_quorum() {
+        if last.epoch < self.agreed.standing.epoch {
             return self.inherit(now, last, out);
         }
         if !self.follow(now, from, last.position, out) || self.last() != last {
@@ -169,9 +223,16 @@ impl PrimaryBackup {
     }
 
     pub(crate) fn tick_handover(&mut self, now: Instant, out: &mut Out) {
-        if self.handover_ends().is_some_and(|until| until <= now) {
-            self.end_handover(now, out);
+        let Some(handover) = self.handover.as_mut().filter(|one| one.until <= now) else {
+            return;
+        };
+        // A successor that has begun may still take over.
+        if handover.has_begun
+            && let Some(ticket) = handover.ticket.take()
+        {
+            out.push(Output::Report(Report::Undecided { ticket }));
         }
+        self.end_handover(now, out);
     }
 
     /// Ends a transfer in which no member has taken over.

@@ -50,7 +50,8 @@
 //!
 //! **Leadership transfers.** After [`Input::Transfer`], the primary accepts no proposals,
 //! waits until another member has its whole log, and asks that one to take over ([`Message::Handover`]). The promotion then
-//! also needs the agreement of the old primary, so no write is lost at any level. A primary that is removed by a change of
+//! also needs the agreement of the old primary, so no write is lost at any level. A successor that comes too late hands
+//! the appointment back. A primary that is removed by a change of
 //! members transfers leadership automatically.
 //!
 //! **Reads.** With `quorum` and `all`, a round of heartbeats shows that a quorum still follows the primary. With `none` and

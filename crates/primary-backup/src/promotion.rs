@@ -6,6 +6,10 @@
 //! acknowledgements, but get no new ones. If a quorum acknowledges writes, the answers of a quorum show that no acknowledged
 //! write is missing here. This is Raft's election restriction (section 5.4.1) with the operator as the candidate.
 //!
+//! A promotion does not give up for lack of answers once its epoch is written. The others may only be storing that epoch,
+//! and each new attempt would give them one more to store. The order is answered in time, as undecided, and a later order
+//! takes the attempt over. Force, a higher epoch or a member with more entries ends it.
+//!
 //! The last configuration in this log determines the voters to ask and the quorum. A member with a later configuration has a
 //! longer log, so a promotion against an unknown configuration fails: this member is behind. A member without a vote is
 //! rejected as soon as it knows that its removal is committed. Until then, it may be the only one with all entries. The same
@@ -33,6 +37,15 @@ impl PrimaryBackup {
         (round, force): (Option<u64>, bool),
         out: &mut Out,
     ) {
+        if let Role::Fencing(campaign) = &mut self.role
+            && campaign.is_unattended()
+            && round.is_none()
+            && !force
+        {
+            campaign.cause = Cause::Order(ticket);
+            campaign.begun = now;
+            return self.consider(now, out);
+        }
         let epoch = match self.admit(round, force) {
             Ok(epoch) => epoch,
             Err(why) => return out.push(Output::Reject { ticket, why }),
@@ -65,14 +78,19 @@ impl PrimaryBackup {
     /// Returns the epoch of a promotion, or the reason why there is none.
     pub(crate) fn admit(&self, round: Option<u64>, force: bool) -> Result<Epoch, Rejection> {
         let busy = match &self.role {
-            Role::Backup(backup) => backup.asking.is_some(),
+            // While it stores the epoch of another member, that one waits for its answer.
+            Role::Backup(backup) => {
+                let is_storing = self.agreed.entered > self.disk.durable() && self.disk.room;
+                backup.asking.is_some() || (is_storing && !force)
+            }
             // A restarted primary may wait for a quorum that never returns. Only force can end that.
             // If it waits for a successor, the promotion finds out whether that is still there.
             Role::Fencing(campaign) if campaign.cause == Cause::Start => {
                 let successor = campaign.ahead(self.last(), |member| self.members.votes(member));
                 !force && successor.is_none()
             }
-            Role::Fencing(_) | Role::Appointing(_) | Role::Primary(_) => true,
+            Role::Fencing(campaign) => !campaign.is_unattended(),
+            Role::Appointing(_) | Role::Primary(_) => true,
         };
         if busy {
             return Err(LeadershipError::Busy.into());
@@ -212,6 +230,7 @@ impl PrimaryBackup {
             }
             Role::Fencing(_) | Role::Appointing(_) | Role::Primary(_) => {}
         }
+        self.await_successor(now, from);
         self.answer(from, epoch, out);
     }
 
@@ -276,6 +295,9 @@ impl PrimaryBackup {
         let handed = campaign.cause.former().is_some();
         let enough = self.members.quorum().reached(answered) || (overdue && self.needs_no_quorum());
         if let Some((member, Point { position, epoch })) = campaign.ahead(own, counts) {
+            if fencing && handed && self.hands_back(&campaign, out) {
+                return;
+            }
             // Entries still arrive while the others are only asked.
             if fencing || overdue {
                 let last = position;
@@ -293,7 +315,21 @@ impl PrimaryBackup {
             self.proceed(now, &campaign, out);
         } else if overdue && (handed || now.since(campaign.begun) >= longest) {
             // Late answers may still come from far away.
-            self.give_up(now, LeadershipError::NoQuorum, out);
+            if fencing {
+                self.report_undecided(out);
+            } else {
+                self.give_up(now, LeadershipError::NoQuorum, out);
+            }
+        }
+    }
+
+    /// Answers the order of a promotion that goes on.
+    fn report_undecided(&mut self, out: &mut Out) {
+        if let Role::Fencing(campaign) = &mut self.role
+            && let Some(ticket) = campaign.cause.ticket()
+        {
+            campaign.cause = Cause::Undecided;
+            out.push(Output::Report(Report::Undecided { ticket }));
         }
     }
 

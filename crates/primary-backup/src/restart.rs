@@ -29,7 +29,7 @@ impl PrimaryBackup {
         }
     }
 
-    /// Takes the appointment from a restarted primary that lacks the entry `last`.
+    /// Takes the appointment from a restarted primary, or from a successor, that lacks the entry `last`.
     ///
     /// Unlike a promotion, this is stored first and has no deadline. So neither a slow disk nor
     /// another crash leaves the log without an appointed member.

@@ -109,6 +109,8 @@ pub(crate) struct Campaign {
 pub(crate) enum Cause {
     /// Request of an operator.
     Order(Ticket),
+    /// Request of an operator, who was told that its outcome is unknown.
+    Undecided,
     /// The member was primary when it stopped, or has the appointment from such a member.
     Start,
     /// This primary transfers leadership.
@@ -120,7 +122,7 @@ impl Cause {
     pub(crate) const fn ticket(self) -> Option<Ticket> {
         match self {
             Self::Order(ticket) => Some(ticket),
-            Self::Start | Self::Handover(_) => None,
+            Self::Undecided | Self::Start | Self::Handover(_) => None,
         }
     }
 
@@ -128,7 +130,7 @@ impl Cause {
     pub(crate) const fn former(self) -> Option<NodeId> {
         match self {
             Self::Handover(former) => Some(former),
-            Self::Order(_) | Self::Start => None,
+            Self::Order(_) | Self::Undecided | Self::Start => None,
         }
     }
 }
@@ -193,7 +195,18 @@ impl Campaign {
     }
 
     pub(crate) fn has(&self, member: NodeId) -> bool {
-        self.answers.iter().any(|(id, _)| *id == member)
+        self.answer_of(member).is_some()
+    }
+
+    /// Returns the last entry of a member that has answered.
+    pub(crate) fn answer_of(&self, member: NodeId) -> Option<Point> {
+        let found = self.answers.iter().find(|(id, _)| *id == member);
+        found.map(|(_, last)| *last)
+    }
+
+    /// Returns `true` if it has outlasted its deadline, and no order waits for its outcome.
+    pub(crate) const fn is_unattended(&self) -> bool {
+        self.late && matches!(self.cause, Cause::Undecided | Cause::Handover(_))
     }
 
     /// Returns a voter with more entries than a log that ends at `own`, and its last entry.
@@ -243,6 +256,8 @@ pub(crate) struct Handover {
     pub(crate) to: NodeId,
     /// Set if the successor was told since it has everything.
     pub(crate) told: bool,
+    /// Set once the successor has begun its promotion.
+    pub(crate) has_begun: bool,
     /// The time at which the primary gives it up.
     pub(crate) until: Instant,
 }

@@ -89,7 +89,8 @@ fn report(report: Report) -> String {
         Report::Transferred { ticket, to, epoch } => {
             format!("{ticket}: handed over to {to} in e{}", Named(epoch))
         }
-        Report::Declined { .. } | Report::Undecided { .. } => unreachable!("a log rejects"),
+        Report::Undecided { ticket } => format!("{ticket}: undecided"),
+        Report::Declined { .. } => unreachable!("a log rejects"),
         Report::Lost { epoch, first, last } => {
             let first = first.map_or("?".to_owned(), |first| first.to_string());
             format!("{first}..{last} lost in e{}", Named(epoch))
