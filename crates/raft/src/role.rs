@@ -167,6 +167,10 @@ impl Timer {
         self.timeout = self.rng.duration(least, least.saturating_mul(2));
     }
 
+    pub(crate) const fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
     /// Returns the end of the wait.
     pub(crate) fn deadline(&self) -> Instant {
         self.since + self.timeout

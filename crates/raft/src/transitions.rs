@@ -193,7 +193,27 @@ impl Raft {
             .vote_hold
             .as_ref()
             .map_or(Instant::ZERO, VoteHold::until);
-        free.max(self.timer.deadline() + patience)
+        free.max(self.timer.deadline() + patience + self.time_for_votes())
+    }
+
+    /// Returns the further time for an election in which this member has voted, if its disk is slow. The others may need as
+    /// long for their votes, and a new election would depose the winner before it is heard.
+    fn time_for_votes(&self) -> Duration {
+        /// A longer write says little about the next.
+        const SYNC_MAX: Duration = Duration::from_secs(2);
+        let least = self.config.election_timeout;
+        let excess = self.sync_time.last.min(SYNC_MAX).saturating_sub(least);
+        let awaits_winner = match &self.role {
+            Role::Candidate(_) => true,
+            Role::Follower(follower) => follower.leader.is_none() && self.hard.vote.is_some(),
+            Role::PreCandidate(_) | Role::Leader(_) => false,
+        };
+        if excess.is_zero() || !awaits_winner {
+            return Duration::ZERO;
+        }
+        // Members must not campaign in step after this wait either.
+        let percent = self.timer.timeout().as_nanos() * 100 / least.as_nanos().max(1);
+        excess * 3 * percent.min(200) as u32 / 100
     }
 
     /// Returns the time without messages after which a follower gives up its leader or the candidate that it has voted for.
