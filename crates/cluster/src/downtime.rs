@@ -54,14 +54,20 @@ impl Downtime {
         }
     }
 
-    /// Lets time pass in which the host is heard, and has this report.
-    pub(crate) fn pass(&mut self, time: Duration, report: &Report) {
+    /// Lets time pass in which the host is heard, and has this report. If it `is_deaf`, its copies
+    /// cannot know that they fall behind.
+    pub(crate) fn pass(&mut self, time: Duration, report: &Report, is_deaf: bool) {
+        if is_deaf {
+            for id in report.copies.keys() {
+                self.0.entry(*id).or_default();
+            }
+        }
         self.0.retain(|id, trouble| {
             // The trouble of a deleted copy is forgotten as that of a live one is.
-            let standing = report
-                .copies
-                .get(id)
-                .map_or(Standing::Live, CopyReport::standing);
+            let standing = match report.copies.get(id) {
+                Some(_) if is_deaf => Standing::Stalled,
+                copy => copy.map_or(Standing::Live, CopyReport::standing),
+            };
             if standing == Standing::Live {
                 trouble.live_for += time;
             } else {

@@ -27,6 +27,10 @@ pub struct Local {
     pub imports: BTreeSet<String>,
     /// Descriptions of the connections with other hosts that either side keeps refusing.
     pub refusals: BTreeSet<String>,
+    /// Number of the work that waits for the disk of this host, if there is any. It stays the same
+    /// for as long as the disk finishes nothing.
+    #[doc(hidden)]
+    pub disk_work: Option<u64>,
 }
 
 /// Copy of a log on one host.

@@ -9,8 +9,8 @@ use quorate_core::{Instant, NodeId};
 use crate::catalog::CopyId;
 use crate::downtime::Downtime;
 use crate::report::{Condition, CopyReport, Phase, Report};
-use crate::view::Standing;
 use crate::view::thresholds::{LINK_CUT, SILENCE};
+use crate::view::{Standing, Trouble};
 
 /// Largest number of hosts whose reports are kept.
 const HOSTS_MAX: usize = 256;
@@ -35,6 +35,8 @@ struct Entry {
     direct_at: Option<Instant>,
     /// Serial number that its catalog has yet to reach, and since when.
     lacks: Option<(u64, Instant)>,
+    /// Hosts that are heard here, but not by this one, and since when.
+    misses: BTreeMap<NodeId, Instant>,
     /// Random number of the run before that of the report.
     former_run: Option<u64>,
     downtime: Downtime,
@@ -43,6 +45,19 @@ struct Entry {
 impl Entry {
     fn is_heard(&self, now: Instant) -> bool {
         now.since(self.at) < SILENCE && self.report.phase() != Phase::Ended
+    }
+
+    /// Returns the hosts that run, and that it has long not heard.
+    fn cut_hosts(&self, now: Instant) -> impl Iterator<Item = NodeId> {
+        let lasting = self.misses.iter();
+        let lasting = lasting.filter(move |(_, since)| now.since(**since) >= SILENCE);
+        lasting.map(|(host, _)| *host)
+    }
+
+    /// Returns `true` if it sends reports, but gets none.
+    fn is_deaf(&self, now: Instant) -> bool {
+        let report = &self.report;
+        self.cut_hosts(now).next().is_some() && report.hears.iter().all(|host| *host == report.id)
     }
 }
 
@@ -63,12 +78,21 @@ impl Heard {
             self.began = now;
         }
         let before = std::mem::replace(&mut self.now, now);
-        for entry in self.hosts.values_mut() {
+        // An empty host gets calls, which are no reports.
+        let members = self.reports().filter(|report| report.cluster.is_some());
+        let members: Vec<_> = members.map(|report| report.id).collect();
+        for (id, entry) in &mut self.hosts {
             self.has_news |= entry.is_heard(before) != entry.is_heard(now);
+            let cuts = entry.cut_hosts(before).count();
+            let missed = members.iter().filter(|host| {
+                *host != id && !entry.report.hears.contains(host) && members.contains(id)
+            });
+            let since = |host| entry.misses.get(host).map_or(now, |at| self.began.max(*at));
+            entry.misses = missed.map(|host| (*host, since(host))).collect();
+            self.has_news |= cuts != entry.cut_hosts(now).count();
             if entry.is_heard(now) {
-                entry
-                    .downtime
-                    .pass(now.since(before.max(self.began)), &entry.report);
+                let time = now.since(before.max(self.began));
+                entry.downtime.pass(time, &entry.report, entry.is_deaf(now));
             }
             entry.lacks.take_if(|it| it.0 <= entry.report.serial);
             if entry.report.serial < serial {
@@ -92,6 +116,7 @@ impl Heard {
             at: now,
             direct_at: None,
             lacks: None,
+            misses: BTreeMap::new(),
             former_run: None,
             downtime: Downtime::default(),
         });
@@ -112,6 +137,7 @@ impl Heard {
         entry.direct_at = is_direct.then_some(now).or(entry.direct_at);
         if has_restarted {
             entry.lacks = None;
+            entry.misses.clear();
             entry.former_run = Some(entry.report.run);
         } else if number <= entry.number {
             return;
@@ -173,7 +199,7 @@ impl Heard {
 
     /// Returns `true` if a copy votes and stores entries. It may be far behind in applying them.
     pub(crate) fn counts(&self, host: NodeId, copy: CopyId) -> bool {
-        let copy = self.copy(host, copy);
+        let copy = self.copy(host, copy).filter(|_| !self.is_deaf(host));
         copy.is_some_and(|copy| copy.condition == Condition::Whole && copy.stores())
     }
 
@@ -184,12 +210,35 @@ impl Heard {
     pub(crate) fn standing(&self, host: NodeId, copy: CopyId) -> Standing {
         match self.report(host) {
             None => Standing::Silent,
-            Some(_) if self.is_in_crash_loop(host, copy) => Standing::Stalled,
+            Some(_) if self.is_in_crash_loop(host, copy) || self.is_deaf(host) => Standing::Stalled,
             Some(report) => report
                 .copies
                 .get(&copy)
                 .map_or(Standing::CatchingUp, CopyReport::standing),
         }
+    }
+
+    /// Returns `true` if a host that runs does not hear `other` at present.
+    pub(crate) fn misses(&self, host: NodeId, other: NodeId) -> bool {
+        let report = self.report(host);
+        host != other && report.is_some_and(|report| !report.hears.contains(&other))
+    }
+
+    /// Returns `true` if both hosts run, and the reports of `from` have long not reached `to`.
+    pub(crate) fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
+        let entry = self.hosts.get(&to);
+        entry.is_some_and(|entry| entry.cut_hosts(self.now).any(|host| host == from))
+    }
+
+    /// Returns `true` if a host is heard, but has long heard no other.
+    pub(crate) fn is_deaf(&self, host: NodeId) -> bool {
+        let entry = self.hosts.get(&host);
+        entry.is_some_and(|entry| entry.is_deaf(self.now))
+    }
+
+    pub(crate) fn has_hung_disk(&self, host: NodeId) -> bool {
+        let copy = self.copy(host, CopyId::CATALOG);
+        copy.is_some_and(|copy| copy.notes.troubles.0.contains(&Trouble::DiskHangs))
     }
 
     pub(crate) fn is_in_crash_loop(&self, host: NodeId, copy: CopyId) -> bool {

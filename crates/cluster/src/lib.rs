@@ -58,6 +58,6 @@ pub use catalog::Succession;
 pub use settings::{ArchiveSettings, Timing};
 #[doc(hidden)]
 pub use view::{
-    Availability, Cause, CopyReadiness, Excuse, FirstLog, FirstLogTracker, Hosts, LocalLog,
-    MemberReport, Recovery, Service, ServiceTracker, Subject, Trouble,
+    Availability, Cause, CopyReadiness, Excuse, FirstLog, FirstLogTracker, Hosts, LocalLog, Loss,
+    MemberReport, Recovery, Remedy, Service, ServiceTracker, Step, Subject, Trouble,
 };

@@ -135,7 +135,7 @@ pub(crate) struct CopyReport {
     pub(crate) votes_at: Position,
     /// Size of its last snapshot, in MiB.
     pub(crate) mebibytes: u64,
-    /// Its last log index, if it has long heard no leader.
+    /// Its last log index, if it has long had no leader that hears it.
     pub(crate) orphan: Option<Position>,
     /// Log index of its configuration, if it is in memory and counts, but too many of its voters are
     /// empty for a quorum, or are stranded with a later configuration.
@@ -549,6 +549,17 @@ mod tests {
         assert_eq!(
             append(&notes, Vec::new()),
             b"\x03\x04\x01\x07\x01a\x01\x09\x01\x1b\x01\x05\x06"
+        );
+        let laggard = NodeId(2);
+        let of_gray_failures = Troubles(vec![
+            Trouble::DiskHangs,
+            Trouble::Deaf,
+            Trouble::Overloaded,
+            Trouble::Outpaces { laggard },
+        ]);
+        assert_eq!(
+            append(&of_gray_failures, Vec::new()),
+            b"\x04\x01\x27\x01\x28\x01\x29\x02\x2a\x02"
         );
         let later: Notes =
             postcard::from_bytes(b"\x02\x03\x7fab\x01\x09\0\x05\x06").expect("notes");

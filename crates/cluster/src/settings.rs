@@ -101,7 +101,7 @@ impl Settings {
     }
 }
 
-/// What a host tells the others about its archive. Its fields never change.
+/// Facts about its archive that a host tells the others. Its fields never change.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveSettings {

@@ -41,6 +41,8 @@ pub struct JournalThread {
     runner: Option<Runner>,
 }
 
+type LockedJournal<'a> = MutexGuard<'a, dyn InlineCommit + Send + 'static>;
+
 enum Runner {
     Thread(JoinHandle<Result<Mark, JournalError>>),
     Steps(JournalSteps),
@@ -60,6 +62,9 @@ struct Shared {
     wake: Condvar,
     /// Payload bytes that are queued and not durable yet.
     bytes: AtomicU64,
+    /// Numbers of the steps and inline commits that have begun, and that have ended.
+    begun: AtomicU64,
+    ended: AtomicU64,
     /// Duration of the last sync, in microseconds.
     sync_us: AtomicU64,
     /// `false` if a simulation tells that duration.
@@ -195,6 +200,8 @@ impl JournalThread {
             queue: Mutex::default(),
             wake: Condvar::new(),
             bytes: AtomicU64::new(0),
+            begun: AtomicU64::new(0),
+            ended: AtomicU64::new(0),
             sync_us: AtomicU64::new(0),
             measures_syncs,
             has_reserve: AtomicBool::new(journal.has_reserve()),
@@ -268,16 +275,55 @@ impl JournalThread {
         entries: &mut Vec<JournalRecord>,
         patience: Duration,
     ) -> Option<Mark> {
+        self.commit_inline(self.lock_if_idle(patience)?, entries, false)
+    }
+
+    /// Does what [`try_commit_inline`](Self::try_commit_inline) does, and queues what that leaves.
+    ///
+    /// `order` is the caller's lock, which keeps the records of several writers in order. It is
+    /// released before the disk is used, so a disk that hangs blocks only this caller.
+    #[doc(hidden)]
+    pub fn commit_inline_or_append<T>(
+        &self,
+        entries: &mut Vec<JournalRecord>,
+        patience: Duration,
+        order: MutexGuard<'_, T>,
+    ) -> Option<Mark> {
+        let Some(journal) = self.lock_if_idle(patience) else {
+            // An event reports a failure.
+            let _ = self.append(entries.drain(..));
+            return None;
+        };
+        drop(order);
+        self.commit_inline(journal, entries, true)
+    }
+
+    /// Returns the journal if no record waits, and the last sync took at most `patience`.
+    fn lock_if_idle(&self, patience: Duration) -> Option<LockedJournal<'_>> {
         if u128::from(self.shared.sync_us.load(Ordering::Relaxed)) > patience.as_micros() {
             return None;
         }
-        let mut shared_journal = self.shared_journal.try_lock().ok()?;
-        if !self.shared.lock().is_idle() {
-            return None;
-        }
+        let journal = self.shared_journal.try_lock().ok()?;
+        self.shared.lock().is_idle().then_some(journal)
+    }
+
+    fn commit_inline(
+        &self,
+        mut journal: LockedJournal<'_>,
+        entries: &mut Vec<JournalRecord>,
+        keeps_rest: bool,
+    ) -> Option<Mark> {
         let begun = Instant::now();
-        let (durable, room) = shared_journal.try_commit_inline(entries);
-        drop(shared_journal);
+        self.shared.begun.fetch_add(1, Ordering::Relaxed);
+        let (durable, room) = journal.try_commit_inline(entries);
+        self.shared.ended.fetch_add(1, Ordering::Relaxed);
+        if keeps_rest && !entries.is_empty() {
+            // Later records may be in the queue by now, so these go before it.
+            let bytes = entries.iter().map(JournalRecord::bytes).sum();
+            self.shared.bytes.fetch_add(bytes, Ordering::Relaxed);
+            journal.hold(entries);
+        }
+        drop(journal);
         self.shared.note_sync(begun);
         if durable.is_none() || room != SpareSegment::Ready {
             // The thread has to make space, or to report the failure.
@@ -325,6 +371,20 @@ impl JournalThread {
         // The thread has to use the space, or to report the failure.
         self.flush();
         compacted
+    }
+
+    /// Returns a number for the work that waits for the disk, or `None` if there is none. The number
+    /// stays the same for as long as the disk hangs.
+    #[doc(hidden)]
+    pub fn pending_work(&self) -> Option<u64> {
+        let ended = self.shared.ended.load(Ordering::Relaxed);
+        (self.shared.begun.load(Ordering::Relaxed) > ended).then_some(ended)
+    }
+
+    /// Returns the number of the pieces of work that the disk has finished.
+    #[doc(hidden)]
+    pub fn finished_work(&self) -> u64 {
+        self.shared.ended.load(Ordering::Relaxed)
     }
 
     /// Returns the number of payload bytes that are queued and not durable yet.

@@ -145,7 +145,7 @@ pub use port::{Dialer, Port, PortUser};
 pub use reload::Expiry;
 #[cfg(feature = "turmoil")]
 #[doc(hidden)]
-pub use simulated::OpenSockets;
+pub use simulated::{Firewall, OpenSockets};
 pub use sink::Sink;
 #[cfg(feature = "tls")]
 pub use tls::{PeerTls, ServerTls, TlsError, TlsFiles, client_config};

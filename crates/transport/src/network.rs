@@ -63,7 +63,7 @@ impl Network {
         #[cfg(feature = "turmoil")]
         if turmoil::in_simulation() {
             let stream = timeout(limit, turmoil::net::TcpStream::connect(address)).await??;
-            return crate::simulated::wire(stream, address.to_owned());
+            return crate::simulated::wire(stream, address.to_owned(), false);
         }
         let mut hosts = resolver.resolve(address).await?;
         let first = dials.checked_rem(hosts.len() as u64).unwrap_or(0);
@@ -134,7 +134,7 @@ impl Listener {
             #[cfg(feature = "turmoil")]
             Self::Simulated(listener) => {
                 let (stream, remote) = listener.accept().await?;
-                crate::simulated::wire(stream, remote.to_string())
+                crate::simulated::wire(stream, remote.to_string(), true)
             }
         }
     }

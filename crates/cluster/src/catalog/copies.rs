@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use super::{Catalog, Log};
+use quorate_core::WriteAck;
+
+use super::{Catalog, HostState, Log, LogId};
 use crate::view::Cause;
 
-/// Number of logs that the note on single copies names.
+/// Number of logs that a note on copies names.
 const NAMED_MAX: usize = 5;
 
 impl Catalog {
@@ -46,20 +48,48 @@ impl Catalog {
         if self.default_copies() == 1 {
             return None;
         }
-        let logs = self.all_logs().map(|(_, log)| log);
-        let mut single = logs
-            .filter(|log| log.copies == 1 && !log.has_default_copies && log.wanted_hosts.len() < 2);
-        let first = single.by_ref().take(NAMED_MAX);
-        let names: Vec<_> = first.map(|log| format!("{:?}", log.name)).collect();
-        let subject = match (&names[..], single.count()) {
-            ([], _) => return None,
-            ([name], _) => format!("log {name} has"),
-            (_, 0) => format!("logs {} have", names.join(", ")),
-            (_, others) => format!("logs {} and {others} more have", names.join(", ")),
-        };
+        let single = self.all_logs().filter(|(_, log)| {
+            log.copies == 1 && !log.has_default_copies && log.wanted_hosts.len() < 2
+        });
+        let (logs, named) = name_some(single)?;
         Some(Cause::SingleCopies {
-            logs: subject,
+            logs,
+            named,
             lacks_host: self.default_copies() == 2,
         })
     }
+
+    /// Returns the note on the logs that need both of their two copies for a write. `own` is the log
+    /// of this catalog.
+    pub(crate) fn note_on_two_copies(&self, own: &Log) -> Option<Cause> {
+        let all = [(LogId::CATALOG, own)].into_iter().chain(self.all_logs());
+        let pairs = all.filter(|(_, log)| {
+            log.copies == 2 && log.hosts.len() == 2 && log.policy.write_ack == WriteAck::Quorum
+        });
+        let (logs, named) = name_some(pairs)?;
+        let lacks_host = self.default_copies() < Self::DEFAULT_COPIES;
+        let mut hosts = self.members().filter(|_| lacks_host);
+        let drained = hosts.find(|(_, host)| host.state == HostState::Draining);
+        Some(Cause::TwoCopies {
+            logs,
+            named,
+            drained: drained.map(|(id, _)| id),
+            lacks_host,
+        })
+    }
+}
+
+/// Returns the subject and the verb of a sentence on what these logs have, and the logs that it names.
+fn name_some<'a>(mut logs: impl Iterator<Item = (LogId, &'a Log)>) -> Option<(String, Vec<LogId>)> {
+    let first = logs.by_ref().take(NAMED_MAX);
+    let (named, titles): (Vec<_>, Vec<_>) = first
+        .map(|(id, log)| (id, format!("{:?}", log.name)))
+        .unzip();
+    let subject = match (&titles[..], logs.count()) {
+        ([], _) => return None,
+        ([name], _) => format!("log {name} has"),
+        (_, 0) => format!("logs {} have", titles.join(", ")),
+        (_, others) => format!("logs {} and {others} more have", titles.join(", ")),
+    };
+    Some((subject, named))
 }

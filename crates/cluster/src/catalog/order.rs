@@ -521,7 +521,7 @@ impl Catalog {
         Ok(())
     }
 
-    fn check_leaving(&self, id: NodeId, state: HostState) -> Checked {
+    pub(crate) fn check_leaving(&self, id: NodeId, state: HostState) -> Checked {
         let left = self.active().filter(|it| *it != id).count();
         let held = || self.all_logs().filter(|(_, log)| self.is_on(log, id));
         let needs_more = |log: &Log| !log.has_default_copies && usize::from(log.copies) > left;

@@ -15,10 +15,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::parts::list_limit;
-use quorate_core::{Instant, NodeId, Position};
+use quorate_core::{Epoch, Instant, NodeId, Position};
 
 use super::leader::Duty;
-use super::progress::Tracker;
+use super::progress::{Tracker, Unchanged};
 use super::{Keeper, LINGER, TICK};
 use crate::catalog::{Catalog, CopyId, Log, Order};
 use crate::driver::{CopyState, Local, LogState, Opening, Task};
@@ -56,8 +56,10 @@ pub(super) struct Kept {
     pub(super) is_watched: bool,
     pub(super) failed_since: Option<Instant>,
     unwanted_since: Option<Instant>,
-    /// Time since which it follows no leader.
+    /// Time since which it follows no leader that hears it.
     pub(super) orphan_since: Option<Instant>,
+    /// Its epoch during that time.
+    pub(super) orphan_epoch: Unchanged<Epoch>,
     pub(super) duty: Option<Duty>,
     pub(super) tracker: Tracker,
     pub(super) progress: Progress,

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use quorate_core::{Instant, NodeId, WriteAck};
+use quorate_core::{Instant, NodeId, RoleKind, WriteAck};
 
 use super::Keeper;
 use super::copies::Kept;
@@ -20,7 +20,7 @@ impl Kept {
         self.is_whole || self.is_founder
     }
 
-    /// Returns `true` if the copy has long heard no leader.
+    /// Returns `true` if the copy has long had no leader that hears it.
     pub(super) fn is_orphan(&self, now: Instant) -> bool {
         let since = self.orphan_since.filter(|_| self.counts());
         since.is_some_and(|since| now.since(since) >= STALL)
@@ -28,11 +28,15 @@ impl Kept {
 }
 
 impl Keeper {
-    /// Notes whether a copy without duties knows a leader.
+    /// Notes whether a copy without duties has a leader.
+    ///
+    /// A primary that receives nothing goes on sending, so it is not enough that the copy hears it.
     pub(super) fn note_leader(&mut self, id: CopyId, state: &LogState) {
         let now = self.now();
+        let is_deaf = |leader| self.heard.misses(leader, self.id());
+        // A copy whose disk hangs cannot store an epoch, so it is of no help.
+        let is_orphan = state.status.leader.is_none_or(is_deaf) && !self.waits_for_disk(id);
         let kept = self.copies.entry(id).or_default();
-        let is_orphan = state.status.leader.is_none();
         kept.orphan_since = kept.orphan_since.or(Some(now)).filter(|_| is_orphan);
         kept.duty = None;
     }
@@ -44,20 +48,32 @@ impl Keeper {
         let is_outgoing = state.status.configured > state.status.committed
             && (log.hosts.contains(&self.id()) || log.leaving.contains(&self.id()));
         self.note_leader(id, state);
-        let kept = &self.copies[&id];
+        let kept = self.copies.entry(id).or_default();
         self.is_busy |= !kept.is_whole;
         if !kept.counts() || !(votes || is_outgoing) {
             return;
         }
-        let may_promote = kept.is_orphan(now) && !log.policy.protocol.is_consensus();
-        if let Some(since) = kept.orphan_since.filter(|_| may_promote) {
-            self.promote(id, log, state, now.since(since + STALL));
-        } else if log.change.is_some() || !log.leaving.is_empty() {
-            self.relieve(id, state);
+        // A new epoch shows that a promotion is under way. On slow disks, another would disturb it.
+        let epoch = kept.orphan_since.map(|_| state.status.epoch);
+        let waited = kept.orphan_epoch.note(now, epoch).checked_sub(STALL);
+        if let Some(waited) = waited.filter(|_| !log.policy.protocol.is_consensus()) {
+            self.promote(id, log, state, waited);
+        } else if let Some(leader) = state.status.leader.filter(|host| self.is_unfit(*host, log)) {
+            self.relieve(id, state, leader);
         }
     }
 
-    /// Replaces a primary that a majority does not hear, where that loses nothing. It needs no
+    /// Returns `true` if another host should take the lead of a log from `leader`.
+    fn is_unfit(&self, leader: NodeId, log: &Log) -> bool {
+        // No step of a move may hang on the one link between the leader and the catalog.
+        let is_moving = log.change.is_some() || !log.leaving.is_empty();
+        // At the other levels, a transfer needs the disk of the former primary.
+        let needs_no_disk = log.policy.write_ack == WriteAck::Quorum && !log.is_in_memory();
+        (is_moving && self.heard.is_behind(leader))
+            || (self.catalog.is_managed && needs_no_disk && self.heard.has_hung_disk(leader))
+    }
+
+    /// Replaces a primary that is cut off from a majority, where that loses nothing. It needs no
     /// quorum of the catalog, because one of the log confirms it.
     fn promote(&mut self, id: CopyId, log: &Log, state: &LogState, waited: Duration) {
         let voters = state.configuration.members().iter().map(|it| it.id);
@@ -78,8 +94,13 @@ impl Keeper {
         if has_quorum && is_first {
             return self.give(id, Task::Promote);
         }
-        let may_lose = matches!(log.policy.write_ack, WriteAck::None | WriteAck::One);
-        if !has_quorum || !self.catalog.is_managed || may_lose {
+        if !has_quorum || !self.catalog.is_managed {
+            return;
+        }
+        if matches!(log.policy.write_ack, WriteAck::None | WriteAck::One) {
+            if self.was_taking_over(id, log, state) {
+                self.give(id, Task::Promote);
+            }
             return;
         }
         // The longest log may be of an earlier epoch, so each gets its turn.
@@ -89,11 +110,24 @@ impl Keeper {
         }
     }
 
-    /// Takes the lead from a host that the catalog does not reach, so that no step hangs on one link.
-    fn relieve(&mut self, id: CopyId, state: &LogState) {
-        let Some(leader) = state.status.leader.filter(|it| self.heard.is_behind(*it)) else {
-            return;
+    /// Returns `true` if a restart has ended the promotion of this copy, and no other has more
+    /// entries. It had the whole log when it began, so it loses nothing at any level.
+    fn was_taking_over(&self, id: CopyId, log: &Log, state: &LogState) -> bool {
+        let status = state.status;
+        let has_no_more = |host: &NodeId| {
+            let last = self.heard.copy(*host, id).and_then(|copy| copy.orphan);
+            last.is_some_and(|last| last <= status.last)
         };
+        let voters = state.configuration.voters();
+        let mut hosts = voters.iter().chain(&log.hosts).chain(&log.leaving);
+        status.epoch.node == self.id()
+            && status.role == RoleKind::Follower
+            && hosts.all(has_no_more)
+    }
+
+    /// Asks `leader` for the lead, if this is the first voter that is fit for it. A follower has to
+    /// ask, because a leader whose records pile up takes no requests of its own host.
+    pub(super) fn relieve(&mut self, id: CopyId, state: &LogState, leader: NodeId) {
         let is_fit = |host: &NodeId| {
             let hears = self
                 .heard

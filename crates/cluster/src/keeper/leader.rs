@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate_core::{AutoPromotion, Epoch, Instant, NodeId, Position, VotingRole};
 
 use super::members::{Members, Step};
+use super::progress::Unchanged;
 use super::{Keeper, LINGER};
 use crate::catalog::{Change, CopyId, HostState, Log, Order};
 use crate::driver::{LogState, Task};
@@ -62,6 +63,7 @@ impl Keeper {
         let (catalog, now, epoch) = (Arc::clone(&self.catalog), self.now(), state.status.epoch);
         let kept = self.copies.entry(id).or_default();
         kept.orphan_since = None;
+        kept.orphan_epoch = Unchanged::default();
         let changes = (log.change.filter(|it| self.due.contains(it)), log.placed);
         let mut duty = match kept.duty.take().filter(|it| it.epoch == epoch) {
             Some(duty) if duty.changes == changes => duty,
@@ -115,10 +117,16 @@ impl Keeper {
         }
     }
 
-    /// Asks for the lead of the catalog if a host in a crash loop has won it. That host has forgotten
-    /// its crashes, so it would never plan to replace its own copies.
-    pub(super) fn relieve_crashing_planner(&mut self, catalog: &LogState) {
+    /// Asks for the lead of the catalog if the disk of its leader hangs, or if a host in a crash loop
+    /// has won it. That host has forgotten its crashes, so it would never replace its own copies.
+    pub(super) fn relieve_planner(&mut self, catalog: &LogState) {
         let (own, id) = (self.id(), CopyId::CATALOG);
+        let hangs = |leader: &NodeId| *leader != own && self.heard.has_hung_disk(*leader);
+        if let Some(leader) = catalog.status.leader.filter(hangs)
+            && self.catalog.is_managed
+        {
+            return self.relieve(id, catalog, leader);
+        }
         let crashes = |leader| leader != own && self.heard.is_in_crash_loop(leader, id);
         let is_fit = catalog.configuration.votes(own)
             && self.heard.is_live(own, id)

@@ -9,12 +9,14 @@
 //! | `new_logs.rs` | the short turns that new logs get in between |
 //! | `follower.rs` | when a follower takes the lead |
 //! | `progress.rs` | whether an own copy is live, catching up or stalled |
+//! | `disk.rs` | whether the disk of this host hangs |
 //! | `notes.rs` | which troubles it tells of, and which leave this host ready |
 //! | `sealing.rs` | how a copy gets into the next generation of its log |
 //! | `stopping.rs` | the steps of a planned stop |
 //! | `reports.rs` | what this host tells the others |
 
 mod copies;
+mod disk;
 mod follower;
 mod joining;
 mod leader;
@@ -37,6 +39,7 @@ use quorate_core::parts::list_limit;
 use quorate_core::{Clock, Configuration, Instant, NodeId, Position, Timestamp};
 
 use self::copies::Kept;
+use self::disk::DiskWatch;
 use self::joining::Joining;
 pub(crate) use self::notes::Meter;
 pub(crate) use self::progress::Tracker;
@@ -98,6 +101,7 @@ pub struct Keeper {
     saved: u64,
     joining: Joining,
     refusals: Refusals,
+    disk: DiskWatch,
     copies: BTreeMap<CopyId, Kept>,
     /// Number of those, for [`Keeper::pause`], which is `const`.
     copy_count: usize,
@@ -162,6 +166,7 @@ impl Keeper {
             pending: Pending::default(),
             joining: Joining::default(),
             refusals: Refusals::default(),
+            disk: DiskWatch::default(),
             copies: BTreeMap::new(),
             copy_count: 0,
             foundings: 0,
@@ -191,6 +196,7 @@ impl Keeper {
         }
         self.heard.advance(clock.now, self.catalog.serial);
         (self.wall, self.is_busy) = (clock.wall, !self.is_confirmed());
+        self.disk.note(clock.now, local.disk_work);
         self.review_refusals();
         self.join(local);
         let latest = self.heard.latest().map_or(0, |it| it.0);
@@ -209,7 +215,7 @@ impl Keeper {
                 self.admit();
                 self.plan(own);
             }
-            self.relieve_crashing_planner(own);
+            self.relieve_planner(own);
             self.ask_catalog(own);
         }
         self.orders.clear();

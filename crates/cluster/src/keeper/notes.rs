@@ -88,6 +88,12 @@ impl Noted {
         });
         self.has_applied |= progress.applies;
     }
+
+    /// Adds that the disk hangs. Only a halt is more urgent.
+    pub(super) fn blame_disk(&mut self) {
+        let place = usize::from(self.halt.is_some());
+        self.notes.troubles.0.insert(place, Trouble::DiskHangs);
+    }
 }
 
 impl Keeper {

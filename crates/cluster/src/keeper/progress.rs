@@ -2,11 +2,12 @@
 //!
 //! A copy notes the commit index of its leader, and the time. Once it has applied up to there, it
 //! was up to date as of that time, and notes the next one. It is live while that time is recent.
-//! If it is behind and nothing changes for a while, it is stalled.
+//! If it is behind and nothing changes for a while, it is stalled. So it is if its disk hangs, because
+//! a copy can apply entries that it has not stored.
 
 use std::time::Duration;
 
-use quorate_core::{Instant, NodeId, Position};
+use quorate_core::{Instant, NodeId, Position, WriteAck};
 use quorate_host::engine::Unsaved;
 
 use super::Keeper;
@@ -15,12 +16,15 @@ use crate::driver::{CopyState, Local, LogState};
 use crate::report::{CommitIndex, Lead, Pace, Progress, Stall};
 use crate::view::thresholds::{SILENCE, STALL};
 
+/// Reason for a stall, in the words that older hosts show.
+const DISK_HANGS: &str = "its disk hangs";
+
 /// Knowledge of a copy about the leader of its log.
 #[derive(Clone, Copy, Debug)]
 enum Leader {
     /// The log has none, or none that knows yet what is committed.
     Missing,
-    /// This host leads, but the copy does not hear it.
+    /// This host leads, but the copy does not hear it, or is not heard there.
     Unheard(NodeId),
     /// The leader has committed up to this log index.
     Committed(Position),
@@ -28,11 +32,11 @@ enum Leader {
 
 /// Time for which a value has stayed the same.
 #[derive(Debug, Default)]
-struct Unchanged<T>(Option<(T, Instant)>);
+pub(super) struct Unchanged<T>(Option<(T, Instant)>);
 
 impl<T: PartialEq> Unchanged<T> {
     /// Notes the present value. `None` stops the clock.
-    fn note(&mut self, now: Instant, value: Option<T>) -> Duration {
+    pub(super) fn note(&mut self, now: Instant, value: Option<T>) -> Duration {
         if self.0.as_ref().map(|(known, _)| known) != value.as_ref() {
             self.0 = value.map(|value| (value, now));
         }
@@ -162,6 +166,8 @@ impl Keeper {
                 let is_stuck = |copy: &CopyState| copy.opening_stuck_for >= STALL;
                 if local.copies.get(id).is_some_and(is_stuck) {
                     kept.progress.pace = Pace::Stalled(Stall::Hangs);
+                } else if self.waits_for_disk(*id) {
+                    kept.progress.pace = Pace::Stalled(Stall::Failure(DISK_HANGS.to_owned()));
                 }
                 continue;
             };
@@ -181,6 +187,9 @@ impl Keeper {
         for (id, kept) in &mut copies {
             kept.noted
                 .follow(self.now(), local.copies.get(id), &kept.progress);
+            if self.waits_for_disk(*id) {
+                kept.noted.blame_disk();
+            }
         }
         self.copies = copies;
     }
@@ -193,7 +202,16 @@ impl Keeper {
         tracker: &mut Tracker,
     ) -> Progress {
         let now = self.now();
-        let lead = self.describe_lead(state, tracker);
+        let policy = self.catalog.log_of(id).map(|log| log.policy);
+        let policy = policy.unwrap_or_default();
+        // At the level `none`, a log goes on without its disks until too many records wait.
+        let lacks_disk = self.waits_for_disk(id)
+            && (policy.write_ack != WriteAck::None || state.copy.is_journal_behind);
+        let mut lead = self.describe_lead(state, tracker);
+        if let Some(lead) = &mut lead {
+            // An elected leader can commit with the disks of its followers.
+            lead.is_blocked |= lacks_disk && !policy.protocol.is_consensus();
+        }
         let leader = match &lead {
             Some(lead) => self.latest_leader(id, lead),
             None => self.leader_of(id, state),
@@ -209,15 +227,22 @@ impl Keeper {
             .sealed
             .note(now, state.copy.sealing.seal.map(|seal| seal.at));
         let stall = tracker.stall(now, state, leader);
-        let works =
-            copy.failure.is_none() && !state.refuses_commands() && stall != Some(Stall::Hangs);
+        let works = copy.failure.is_none()
+            && !state.refuses_commands()
+            && stall != Some(Stall::Hangs)
+            && !lacks_disk;
+        let stall = match stall {
+            Some(Stall::Hangs) => stall,
+            _ if self.waits_for_disk(id) => Some(Stall::Failure(DISK_HANGS.to_owned())),
+            stall => stall,
+        };
         Progress {
             pace: match stall {
                 Some(stall) => Pace::Stalled(stall),
                 None if tracker.is_live => Pace::Live,
                 None => Pace::CatchingUp,
             },
-            stores: !state.is_returning && !state.hangs() && state.fetch.is_none(),
+            stores: !state.is_returning && !state.hangs() && state.fetch.is_none() && !lacks_disk,
             serves: works,
             applies: works && (tracker.up_to_date_at.is_some() || state.is_exhausted),
             lead,
@@ -286,6 +311,14 @@ impl Keeper {
             }
             Some((host, None)) if self.heard.silent_for(host) >= SILENCE => {
                 return Leader::Committed(known);
+            }
+            // If the leader hears nobody, the fault is that of its host.
+            Some((host, Some(report)))
+                if report.leads
+                    && self.heard.is_cut(self.id(), host)
+                    && !self.heard.is_deaf(host) =>
+            {
+                return Leader::Unheard(host);
             }
             Some((_, Some(report))) => {
                 if let Some(lead) = report.lead() {

@@ -5,6 +5,7 @@
 //! each other, and the log would have none after their next start.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use quorate_core::{Instant, NodeId};
 
@@ -13,6 +14,9 @@ use crate::catalog::CopyId;
 use crate::driver::{Local, LogState, Task};
 use crate::report::{Phase, Report};
 use crate::view::thresholds::{IN_FLIGHT, STOPPING};
+
+/// Further time for the transfer of a log that gets no leader by itself. Slow disks need that.
+const HANDOVER: Duration = Duration::from_secs(10);
 
 impl Keeper {
     /// Begins a planned stop. The driver goes on taking turns until [`Keeper::has_stopped`].
@@ -24,7 +28,7 @@ impl Keeper {
         }
     }
 
-    /// Returns `true` once a stopping host has passed on all leads that it can, or after 5 s.
+    /// Returns `true` once a stopping host has passed on all leads that it can, or has no more time.
     #[doc(hidden)]
     pub fn has_stopped(&self) -> bool {
         self.phase == Phase::Ended
@@ -59,12 +63,24 @@ impl Keeper {
         let mut linked = others.filter(|report| self.heard.are_linked(own, report.id));
         let mut is_done = linked.all(|report| self.has_noted_stop(report));
         drop(linked);
+        let mut deadline = self.stop_deadline;
         let mut given = BTreeMap::new();
         for (id, copy) in local.copies.iter().filter(|(_, copy)| copy.is_open) {
-            let state = copy.log.as_ref().filter(|state| state.leads());
-            if let Some(next) = state.and_then(|state| self.successor(*id, state, &given)) {
+            let Some(state) = &copy.log else {
+                continue;
+            };
+            let next = state.leads().then(|| self.successor(*id, state, &given));
+            let next = next.flatten();
+            if let Some(next) = next {
                 *given.entry(next).or_default() += 1;
                 self.give(*id, Task::Transfer(next));
+                is_done = false;
+            }
+            let log = self.catalog.log_of(*id);
+            if log.is_some_and(|log| !log.policy.keeps_acknowledged())
+                && (next.is_some() || self.has_stepped_back(*id, state))
+            {
+                deadline = self.stop_deadline + HANDOVER;
                 is_done = false;
             }
         }
@@ -72,9 +88,23 @@ impl Keeper {
         is_done &= self
             .transfer_targets()
             .all(|host| self.heard.report(host).is_none());
-        if is_done || self.now() >= self.stop_deadline {
+        if is_done || self.now() >= deadline {
             self.phase = Phase::Ended;
         }
+    }
+
+    /// Returns `true` if a copy was the last primary, and a successor may be waiting for its agreement.
+    fn has_stepped_back(&self, id: CopyId, state: &LogState) -> bool {
+        let last_task = self
+            .copies
+            .get(&id)
+            .and_then(|kept| kept.last_task.as_ref());
+        let was_primary = state.status.epoch.node == self.id()
+            || matches!(last_task, Some((_, Task::Transfer(_))));
+        let is_other = |host: &NodeId| *host != self.id() && self.heard.counts(*host, id);
+        was_primary
+            && state.status.leader.is_none()
+            && state.configuration.voters().iter().any(is_other)
     }
 
     /// Returns the voter that should lead after this host. `given` counts the leads that each has got.

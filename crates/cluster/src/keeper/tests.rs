@@ -1,5 +1,6 @@
 //! Tests of the decisions on copies and reports that simulated runs lack.
 
+mod disks;
 mod joining;
 mod primaries;
 

@@ -112,6 +112,14 @@ impl View<'_> {
         case.unless_hindered(need.or(|| case.spread()))
     }
 
+    /// Returns the obstacle for a silent host while the brake holds.
+    pub(super) fn brake_on(&self, host: NodeId) -> Remedy {
+        match self.catalog.check_leaving(host, HostState::Draining) {
+            Ok(()) => Remedy::Braked(host),
+            Err(_) => Remedy::BrakedAmongFew(host),
+        }
+    }
+
     /// Returns the next step for the voters of the catalog.
     pub(crate) fn need_of_catalog(&self) -> Need {
         let none = Loads::new();
@@ -182,8 +190,14 @@ impl Case<'_> {
         let all = self.log.hosts.len();
         // After a change that was undone, former new hosts may still be the voters.
         let has_majority = 2 * voting > all || !self.log.leaving.is_empty();
-        if !has_majority || self.view.leader(self.copy, self.log).is_none() {
+        let leader = self.view.leader(self.copy, self.log);
+        let heard = self.view.heard;
+        let unfit = leader.filter(|host| heard.has_hung_disk(*host) || heard.is_deaf(*host));
+        if !has_majority || leader.is_none() {
             Some(Remedy::NoQuorum)
+        } else if unfit.is_some() && !self.log.is_in_memory() {
+            // The move would never end, and take the turn of other logs.
+            Some(Remedy::UnfitLeader)
         } else if voting < all && self.log.policy.write_ack == WriteAck::All {
             Some(Remedy::NeedsAllHosts)
         } else {
@@ -378,7 +392,7 @@ impl Case<'_> {
         } else if !view.catalog.is_managed {
             Some(Remedy::Unmanaged(host))
         } else if view.is_braked() {
-            Some(Remedy::Braked(host))
+            Some(view.brake_on(host))
         } else {
             Some(Remedy::ReplacesHost(view.settings.replace_after))
         }

@@ -139,7 +139,7 @@ impl Case<'_> {
             let is_braked = view.catalog.is_managed
                 && view.is_braked()
                 && self.standing(*host) == Standing::Silent;
-            Need::Wait(unmet.with(is_braked.then_some(Remedy::Braked(*host))))
+            Need::Wait(unmet.with(is_braked.then(|| view.brake_on(*host))))
         })
     }
 }

@@ -22,7 +22,8 @@ pub struct Finding {
     pub goal: Option<Goal>,
     /// Commands that take its next step. Only a host with a console has any.
     pub commands: Vec<CommandLine>,
-    pub(crate) remedy: Option<Remedy>,
+    #[doc(hidden)]
+    pub remedy: Option<Remedy>,
     pub(crate) reader: Reader,
 }
 
@@ -61,6 +62,18 @@ pub enum Level {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Hosts(pub Vec<NodeId>);
 
+/// Copies of a log that has lost its quorum for good.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Loss {
+    /// Hosts that say that they have lost the data.
+    pub empty: Hosts,
+    /// Hosts that may still have it.
+    pub kept: Hosts,
+    /// The one of those that has the most entries, as far as they have told.
+    pub best: NodeId,
+}
+
 /// Cause of a finding.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -93,20 +106,22 @@ pub enum Cause {
     QuorumLost {
         needed: usize,
         present: usize,
-        empty: Hosts,
-        kept: Hosts,
+        loss: Loss,
     },
     CatalogLost {
         needed: usize,
         present: usize,
-        empty: Hosts,
-        kept: Hosts,
+        loss: Loss,
     },
     AllCopiesLost {
         needed: usize,
         empty: Hosts,
     },
     Blocked {
+        leader: NodeId,
+    },
+    OutOfReach {
+        host: NodeId,
         leader: NodeId,
     },
     Electing,
@@ -219,6 +234,15 @@ pub enum Cause {
     },
     SingleCopies {
         logs: String,
+        /// The logs that the sentence names.
+        named: Vec<LogId>,
+        lacks_host: bool,
+    },
+    TwoCopies {
+        logs: String,
+        named: Vec<LogId>,
+        /// Host that is drained, if too few are active.
+        drained: Option<NodeId>,
         lacks_host: bool,
     },
     HostGone(NodeId),
@@ -247,8 +271,9 @@ pub enum Cause {
 }
 
 /// Answer of the cluster to a cause, or its obstacle. Later variants ask more of the operator.
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Remedy {
+pub enum Remedy {
     Queued,
     AwaitsCopies,
     ReplacesHost(Duration),
@@ -256,14 +281,18 @@ pub(crate) enum Remedy {
     Unmanaged(NodeId),
     NoReplacement(NodeId),
     Braked(NodeId),
+    /// The same, while too few hosts are active for a drain.
+    BrakedAmongFew(NodeId),
     NoQuorumToReplace(NodeId),
     NoHost,
     NoTwoHosts,
     NoHostForReader,
     NoQuorum,
+    UnfitLeader,
     NeedsAllHosts,
     SilentNewcomer(NodeId),
     Promotion(NodeId),
+    AwaitsRescue,
 }
 
 /// Goal that a log misses, with the cause.

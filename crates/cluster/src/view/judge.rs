@@ -11,19 +11,22 @@ use super::{Cause, Finding, Health, HostHealth, Hosts, Level, LogHealth, Subject
 use crate::catalog::{CopyId, Log, LogId};
 use crate::planner::Plan;
 use crate::report::{Condition, Pace, Report, Stall};
-use crate::{HostEntry, LogState};
+use crate::{HostEntry, HostState, LogState};
 
 impl Health {
     pub(crate) fn of(view: &View<'_>) -> Self {
         let (catalog, mut orders) = (view.catalog, Vec::new());
         let plan = Plan::new(view, &mut orders);
-        let log =
-            |(id, log): (LogId, &Log)| LogHealth::of(view, &plan, CopyId::new(id, log.birth), log);
+        let own = LogHealth::of(view, &plan, CopyId::CATALOG, &view.own_log, false);
+        let is_lost = own.needs_rescue();
+        let log = |(id, log): (LogId, &Log)| {
+            LogHealth::of(view, &plan, CopyId::new(id, log.birth), log, is_lost)
+        };
         let logs = catalog
             .all_logs()
             .filter(|(id, log)| !catalog.is_being_filled(*id, log));
         let mut health = Self {
-            catalog: log((LogId::CATALOG, &view.own_log)),
+            catalog: own,
             logs: logs.map(log).collect(),
             hosts: catalog
                 .members()
@@ -36,6 +39,7 @@ impl Health {
         let all: Vec<_> = view
             .findings_of_hosts()
             .into_iter()
+            .chain(view.gone_hosts(&health))
             .chain(of_logs)
             .collect();
         health.add(all);
@@ -155,6 +159,7 @@ impl View<'_> {
                 .catalog
                 .note_on_single_copies()
                 .into_iter()
+                .chain(self.catalog.note_on_two_copies(&self.own_log))
                 .chain(self.notes_on_programs());
             all.extend(notes.map(|cause| self.finding(Subject::Cluster, cause, Level::Note)));
             let reports = self.heard.reports();
@@ -164,6 +169,25 @@ impl View<'_> {
             }
         }
         all
+    }
+
+    /// Returns a note for each silent host that holds nothing any more. The server finds its own.
+    fn gone_hosts<'a>(&'a self, health: &'a Health) -> impl Iterator<Item = Finding> + 'a {
+        // A catalog without a quorum takes no order, and may not know where the copies are.
+        let is_known = health.catalog.serves && !self.settings.is_embedded;
+        let gone = health.hosts.iter().filter(move |host| {
+            is_known
+                && host.state == HostState::Active
+                && !host.is_heard
+                && !self.holds_any(host.id)
+        });
+        gone.map(|host| {
+            self.finding(
+                Subject::Host(host.id),
+                Cause::HostGone(host.id),
+                Level::Note,
+            )
+        })
     }
 
     /// Returns `true` if a host cannot delete a copy, because that hangs in a command.
@@ -188,6 +212,8 @@ impl View<'_> {
             return Some(Cause::CatalogTooNew(host));
         } else if self.heard.is_in_crash_loop(host, CopyId::CATALOG) {
             return Some(Cause::Copy(host, Trouble::CrashLoop));
+        } else if self.heard.is_deaf(host) {
+            return Some(Cause::Copy(host, Trouble::Deaf));
         }
         let leader = self.leader(CopyId::CATALOG, &self.own_log)?;
         (!report.hears.contains(&leader)).then_some(Cause::CutOffFromCatalog { host, leader })

@@ -4,17 +4,23 @@ use std::collections::BTreeSet;
 
 use quorate_core::NodeId;
 
-use super::{Cause, Finding, Hosts, Level, LogHealth, Remedy, Standing, Trouble, Unmet, View};
+use super::{
+    Cause, Finding, Hosts, Level, LogHealth, Remedy, Standing, Step, Trouble, Unmet, View,
+};
 use crate::catalog::{ChangeState, CopyId, HostState, Log, sorted};
 use crate::planner::{Goal, Need, Plan};
 use crate::report::{Condition, CopyReport, Report};
 
 impl LogHealth {
-    pub(super) fn of(view: &View<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> Self {
-        let live = log
-            .hosts
-            .iter()
-            .filter(|host| view.heard.is_live(**host, copy));
+    pub(super) fn of(
+        view: &View<'_>,
+        plan: &Plan<'_>,
+        copy: CopyId,
+        log: &Log,
+        is_catalog_lost: bool,
+    ) -> Self {
+        let is_live = |host: &&NodeId| view.heard.is_live(**host, copy);
+        let live = log.hosts.iter().filter(is_live);
         let zones: BTreeSet<_> = live.map(|host| view.catalog.zone_of(*host)).collect();
         let voters = view.voters(copy, log);
         let others = voters.iter().flatten().chain(&log.readers);
@@ -73,7 +79,21 @@ impl LogHealth {
             log,
             health,
         }
-        .judge(plan, outage)
+        .judge(plan, outage, is_catalog_lost)
+    }
+
+    /// Returns `true` if it stays down until it is restored from what is left of it.
+    #[doc(hidden)]
+    pub fn needs_rescue(&self) -> bool {
+        let mut causes = self.findings.iter().map(|finding| &finding.cause);
+        causes.any(Cause::needs_rescue)
+    }
+
+    /// Returns `true` if it has a leader, which the calls of this host do not reach.
+    #[doc(hidden)]
+    pub fn is_out_of_reach(&self) -> bool {
+        let mut causes = self.findings.iter().map(|finding| &finding.cause);
+        causes.any(|cause| matches!(cause, Cause::OutOfReach { .. }))
     }
 }
 
@@ -86,7 +106,7 @@ struct Case<'a> {
 }
 
 impl Case<'_> {
-    fn judge(mut self, plan: &Plan<'_>, outage: Option<Unmet>) -> LogHealth {
+    fn judge(mut self, plan: &Plan<'_>, outage: Option<Unmet>, is_catalog_lost: bool) -> LogHealth {
         let view = self.view;
         if view.is_empty_host {
             // It knows nothing about the goals, nor whether any data is lost.
@@ -112,6 +132,9 @@ impl Case<'_> {
         }
         self.add_troubles();
         self.add_archive();
+        if self.health.needs_rescue() || is_catalog_lost {
+            self.withdraw_waiting();
+        }
         let is_well = self.health.missed_goals().next().is_none();
         let preferred = self
             .log
@@ -122,6 +145,22 @@ impl Case<'_> {
         }
         self.health.fill_sentences();
         self.health
+    }
+
+    /// Replaces each step that only waits for a copy. Without a rescue, that would wait for ever.
+    fn withdraw_waiting(&mut self) {
+        let is_down = !self.health.serves;
+        for finding in &mut self.health.findings {
+            let waits = match finding.trouble() {
+                // Without the catalog, an empty host does not even open its copies.
+                Some(Trouble::Opening) => true,
+                Some(trouble) => is_down && (trouble.is_step() || *trouble == Trouble::Behind),
+                None => is_down && finding.steps().iter().all(Step::is_waiting),
+            };
+            if waits {
+                finding.remedy = Some(Remedy::AwaitsRescue);
+            }
+        }
     }
 
     fn miss(&mut self, unmet: Unmet) {
@@ -254,6 +293,8 @@ impl Case<'_> {
                     Trouble::BuildChanged { .. }
                     | Trouble::StateDisputed { .. }
                     | Trouble::SlowsWrites { .. } => Some(Goal::Copies),
+                    // The copy has this finding already, unless it is on its way into the log.
+                    Trouble::DiskHangs if copy != CopyId::CATALOG => continue,
                     // The findings on the full hosts say it.
                     Trouble::QuorumFull | Trouble::MemberMemoryFull
                         if lead.is_none() || hosts.iter().any(|host| view.is_full(*host)) =>
@@ -342,6 +383,7 @@ impl Trouble {
             | Self::QuorumFull
             | Self::MemberMemoryFull
             | Self::SlowsWrites { .. } => Cause::Shared(Hosts(voters.to_vec()), self),
+            Self::Outpaces { laggard } => Cause::Copy(laggard, Self::CannotCatchUp),
             _ => Cause::Copy(host, self),
         }
     }

@@ -8,8 +8,9 @@
 //! | `trouble.rs` | which troubles the record of a copy shows |
 //! | `judge.rs`, `log_findings.rs` | the findings of the cluster, and those of each log |
 //! | `blame.rs` | whether a fault is that of a copy or of its log |
-//! | `words.rs` | the words and the next step for each cause |
-//! | `step.rs` | the command of a console that takes a next step |
+//! | `words.rs` | the words and the next steps for each cause |
+//! | `step.rs` | the words for each step |
+//! | `lines.rs` | the commands of a console that take a step |
 //! | `json.rs` | the serialized form of the health |
 //! | `standing.rs` | whether a copy is live, catching up, stalled or silent |
 //! | `service.rs` | whether a log takes writes |
@@ -27,6 +28,7 @@ mod first_log;
 mod health;
 pub(crate) mod json;
 mod judge;
+mod lines;
 mod log_findings;
 mod programs;
 mod readiness;
@@ -47,13 +49,14 @@ use quorate_core::{Instant, NodeId};
 
 pub use self::availability::{Availability, LocalLog, Service, ServiceTracker};
 pub(crate) use self::blame::Blame;
-pub use self::finding::{Cause, Finding, Hosts, Level, Subject};
-pub(crate) use self::finding::{Remedy, Unmet};
+pub(crate) use self::finding::Unmet;
+pub use self::finding::{Cause, Finding, Hosts, Level, Loss, Remedy, Subject};
 pub use self::first_log::{FirstLog, FirstLogTracker, MemberReport};
 pub use self::health::{Archived, Health, HostHealth, KindHealth, LogHealth};
+pub use self::lines::CommandLine;
 pub use self::readiness::{CopyReadiness, Excuse, Recovery};
 pub use self::standing::{CopyHealth, Standing};
-pub use self::step::CommandLine;
+pub use self::step::Step;
 use self::thresholds::SILENCE;
 pub use self::trouble::Trouble;
 pub(crate) use self::trouble::Troubles;
@@ -192,6 +195,8 @@ impl<'a> View<'a> {
         self.catalog.state_of(host) == HostState::Active
             && self.heard.report(host).is_some_and(runs)
             && !self.heard.is_behind(host)
+            && !self.heard.is_deaf(host)
+            && !self.heard.has_hung_disk(host)
             && !self.heard.is_in_crash_loop(host, CopyId::CATALOG)
     }
 
@@ -297,11 +302,7 @@ impl<'a> View<'a> {
 
     /// Returns the number of the running `hosts` whose links with `host` are cut.
     pub(crate) fn cut_links(&self, host: NodeId, hosts: &[NodeId]) -> usize {
-        let misses = |one, other| {
-            self.heard
-                .report(one)
-                .is_some_and(|it| !it.hears.contains(&other))
-        };
+        let misses = |one, other| self.heard.misses(one, other);
         let running = hosts.iter().filter(|it| self.heard.report(**it).is_some());
         running
             .filter(|it| misses(host, **it) || misses(**it, host))

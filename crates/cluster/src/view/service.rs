@@ -2,7 +2,7 @@
 
 use quorate_core::{NodeId, WriteAck};
 
-use super::{Cause, CopyHealth, Hosts, Remedy, Unmet, View};
+use super::{Cause, CopyHealth, Hosts, Loss, Remedy, Unmet, View};
 use crate::catalog::{CopyId, Log};
 use crate::planner::{Goal, Plan};
 use crate::report::{Condition, CopyReport, Lead};
@@ -72,9 +72,25 @@ impl View<'_> {
             let answers = copies.iter().any(|one| one.serves && one.applies);
             self.missing_leader(copy, log)
                 .or_else(|| self.lasting_seal(copy, log))
-                .or_else(|| (!answers).then(|| self.explain_refusal(copy, copies)))?
+                .or_else(|| (!answers).then(|| self.explain_refusal(copy, copies)))
+                .or_else(|| self.missing_link(copy, log, copies))?
         };
         Some(Goal::Service.unmet(cause))
+    }
+
+    /// Returns the reason for which a write through this host fails, although others succeed. The
+    /// server sends its clients to other hosts, so its own links do not matter.
+    fn missing_link(&self, copy: CopyId, log: &Log, copies: &[CopyHealth]) -> Option<Cause> {
+        let (leader, _) = self
+            .lead(copy, log)
+            .filter(|_| !self.settings.is_embedded)?;
+        let own = self.settings.id;
+        let is_linked =
+            |one, other| !self.heard.is_cut(one, other) && !self.heard.is_cut(other, one);
+        let is_way = |copy: &CopyHealth| {
+            copy.serves && is_linked(own, copy.host) && is_linked(copy.host, leader)
+        };
+        (!copies.iter().any(is_way)).then_some(Cause::OutOfReach { host: own, leader })
     }
 
     /// Returns the reason for which a log stays sealed. A short seal only delays its requests.
@@ -149,7 +165,8 @@ impl View<'_> {
             let lacks_primary =
                 lead.is_none() && present > 0 && log.policy.write_ack == WriteAck::All;
             if is_stuck && !log.is_in_memory() && with_data < needed {
-                let cause = loss(copy, needed, present, Hosts(empty), Hosts(kept));
+                let best = self.most_complete(copy, log).or(kept.first().copied());
+                let cause = loss(copy, needed, present, Hosts(empty), Hosts(kept), best);
                 return Some(Goal::Service.unmet(cause));
             }
             let remedy = match voters.iter().find(is_silent_newcomer) {
@@ -241,23 +258,30 @@ impl View<'_> {
     }
 }
 
-/// Returns the cause for a log of which too many copies are `empty`.
-fn loss(copy: CopyId, needed: usize, present: usize, empty: Hosts, kept: Hosts) -> Cause {
-    if kept.0.is_empty() {
-        Cause::AllCopiesLost { needed, empty }
-    } else if copy == CopyId::CATALOG {
+/// Returns the cause for a log of which too many copies are `empty`. `best` has the most entries.
+fn loss(
+    copy: CopyId,
+    needed: usize,
+    present: usize,
+    empty: Hosts,
+    kept: Hosts,
+    best: Option<NodeId>,
+) -> Cause {
+    let Some(best) = best.filter(|_| !kept.0.is_empty()) else {
+        return Cause::AllCopiesLost { needed, empty };
+    };
+    let loss = Loss { empty, kept, best };
+    if copy == CopyId::CATALOG {
         Cause::CatalogLost {
             needed,
             present,
-            empty,
-            kept,
+            loss,
         }
     } else {
         Cause::QuorumLost {
             needed,
             present,
-            empty,
-            kept,
+            loss,
         }
     }
 }

@@ -106,6 +106,8 @@ impl View<'_> {
         };
         if self.heard.is_in_crash_loop(host, copy) {
             return Trouble::CrashLoop;
+        } else if self.heard.is_deaf(host) {
+            return Trouble::Deaf;
         } else if let Some(leader) = self.unheard_leader(host, copy, log) {
             return Trouble::CutOff { leader };
         }
@@ -141,8 +143,8 @@ impl CopyReport {
     /// Returns the trouble that explains best why it is not live. Older hosts tell only sentences.
     pub(super) fn trouble(&self) -> Trouble {
         use Trouble::{
-            DiskExhausted, DiskFull, Halted, Returning, SnapshotFailed, StateDiffers, Undecodable,
-            Waiting,
+            DiskExhausted, DiskFull, DiskHangs, Halted, Returning, SnapshotFailed, StateDiffers,
+            Undecodable, Waiting,
         };
         match (&self.condition, self.pace(), self.notes.troubles.0.first()) {
             (Condition::Failed { why, .. }, _, Some(Halted { index, .. })) => Halted {
@@ -152,7 +154,12 @@ impl CopyReport {
             (
                 ..,
                 Some(
-                    told @ (Halted { .. } | StateDiffers | DiskExhausted | Waiting(_) | Returning),
+                    told @ (Halted { .. }
+                    | DiskHangs
+                    | StateDiffers
+                    | DiskExhausted
+                    | Waiting(_)
+                    | Returning),
                 ),
             )
             | (

@@ -1,234 +1,324 @@
-//! Next steps that a command of a console can take, and the lines for them.
-
-use std::collections::HashMap;
-use std::fmt::Write;
+//! Next steps as values, and the words that each reader gets for them.
+//!
+//! A finding has several steps if any one of them will do, and the least drastic comes first. A step
+//! names hosts by number, because it may be read on any host, and without its cause. No step empties
+//! a disk that may hold the last copy of anything.
 
 use quorate_core::NodeId;
-use serde::Serialize;
 
 use super::finding::Reader;
-use super::{Cause, Finding, Health, Level, LogHealth, Remedy, Subject, Trouble};
-use crate::{HostState, LogId};
+use super::{Hosts, Loss};
+use crate::LogId;
 
-/// Directory to which the lines save rescued logs. The operator's shell expands it.
-const RESCUED: &str = "~/rescued";
-/// Number of the logs with a single copy that get a line.
-const SINGLE_MAX: usize = 3;
+/// Words for a finding without a step.
+pub(super) const WAIT: &str = "wait: the cluster sees to it";
 
-/// Line for a shell that carries out a next step.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct CommandLine {
-    /// The command, with the quotes that a POSIX shell needs.
-    pub line: String,
-    /// Host on whose machine it has to run. `None` if any will do.
-    pub host: Option<NodeId>,
-    /// What has to be done first, such as "once host 1 is stopped".
-    pub when: Option<String>,
-}
+/// Something that an operator can do about a finding.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    // Other findings have the steps.
+    /// Those of the catalog.
+    SeeCatalog,
+    /// Those of these hosts, or of their copies.
+    SeeHosts(Hosts),
+    /// Those of the log's quorum.
+    SeeQuorum,
 
-enum Step<'a> {
-    OkToStop(NodeId),
-    Add(NodeId, &'a str),
+    // Work on machines.
+    Start(Hosts),
+    /// Starts the host of the primary that is missing.
+    StartPrimary,
+    /// Starts a host with an empty directory under the id of the one that is missing.
+    StartSubstitute,
+    CheckLinks(Hosts),
+    /// Finds out why the disk does not answer.
+    CheckDisk(Hosts),
+    AddSpace(Hosts),
+    /// Gives the host fewer calls, or more processors.
+    Relieve(Hosts),
+    AddHost,
+    /// Kills and starts a host once it is ok to stop.
+    Restart(NodeId),
+    /// Gives a host a new directory if it runs on an older copy, and the catalog serves on `later`.
+    NewDirectory {
+        host: NodeId,
+        later: NodeId,
+    },
+
+    // Orders.
+    Admit {
+        host: NodeId,
+        /// `None` unless it has asked this host, too.
+        address: Option<String>,
+    },
+    /// Drains a host that is dead.
     Drain(NodeId),
     Undrain(NodeId),
     Remove(NodeId),
-    Drop(LogId),
-    ThreeCopies(LogId),
-    Promote(LogId, NodeId),
-    Switch(&'a str),
-    Skip(LogId),
+    /// Names other hosts for a log.
+    NameOtherHosts(LogId),
+    RaiseCopies(Vec<LogId>),
+    /// Switches a kind of machine to its latest version.
+    Switch(String),
     Verify,
-    Restore(LogId),
-    /// Rescues single logs, into a directory that is named after this one.
-    Rescue(NodeId, LogId),
-    RestoreRescued(LogId, NodeId, LogId),
-    RescueAll(NodeId),
-    RestoreAllRescued(NodeId),
+    DropUnfinished(LogId),
+
+    // These may discard writes, and say so.
+    /// Only if the silent hosts of the log are down.
+    Promote {
+        log: LogId,
+        host: NodeId,
+    },
+    SkipFailing {
+        log: LogId,
+        hosts: Hosts,
+    },
+    SkipHanging {
+        log: LogId,
+        hosts: Hosts,
+    },
+    Rescue {
+        log: LogId,
+        loss: Loss,
+    },
+    RescueAll(Loss),
+    Restore {
+        log: LogId,
+        empty: Hosts,
+    },
+
+    /// Work that needs the judgement of a person, such as the correction of a program.
+    ByHand(String),
 }
 
-impl Finding {
-    /// Returns the steps in the order in which its words name them. `last_lost` is the latest log
-    /// that needs a rescue. Its id never comes again, so no line reads an earlier rescue.
-    fn steps(&self, logs: &[LogHealth], last_lost: LogId) -> Vec<Step<'_>> {
-        let log = self.log().unwrap_or(LogId::CATALOG);
-        match (&self.cause, self.remedy) {
-            (_, Some(Remedy::Unmanaged(host) | Remedy::Braked(host))) => vec![Step::Drain(host)],
-            (&Cause::NoPrimary { best: Some(host) }, _) | (_, Some(Remedy::Promotion(host))) => {
-                vec![Step::Promote(log, host)]
+impl Step {
+    /// Returns `true` if it only points to the steps of another finding.
+    pub const fn is_waiting(&self) -> bool {
+        matches!(self, Self::SeeCatalog | Self::SeeHosts(_) | Self::SeeQuorum)
+    }
+
+    /// Returns `true` if it is for a host that is not heard.
+    pub(super) const fn is_for_silent_host(&self) -> bool {
+        matches!(
+            self,
+            Self::Start(_) | Self::StartSubstitute | Self::CheckLinks(_) | Self::Drain(_)
+        )
+    }
+
+    /// Returns the sentence for steps of which any will do. `None` if there are none.
+    pub(super) fn sentence(steps: &[Self], reader: Reader) -> Option<String> {
+        let mut started = None;
+        let mut parts = Vec::new();
+        for step in steps {
+            parts.push(step.words(reader, started));
+            if let Self::Start(hosts) = step {
+                started = Some(hosts);
             }
-            (Cause::Shared(_, Trouble::Halted { .. } | Trouble::Hangs), _) => vec![Step::Skip(log)],
-            (Cause::Copy(_, Trouble::ArchiveDamaged(_)), _) => vec![Step::Verify],
-            (Cause::RestorerSilent(_), _) => vec![Step::Drop(log)],
-            (Cause::QuorumLost { kept, .. }, _) => {
-                let steps = |&host| {
-                    vec![
-                        Step::Rescue(host, last_lost),
-                        Step::RestoreRescued(log, host, last_lost),
-                    ]
-                };
-                kept.0.first().map(steps).unwrap_or_default()
-            }
-            (Cause::CatalogLost { kept, .. }, _) => {
-                let steps = |&host| vec![Step::RescueAll(host), Step::RestoreAllRescued(host)];
-                kept.0.first().map(steps).unwrap_or_default()
-            }
-            (Cause::AllCopiesLost { .. }, _) => vec![Step::Restore(log)],
-            (
-                Cause::NotAdded {
-                    host,
-                    address: Some(address),
-                    ..
-                },
-                _,
-            ) => vec![Step::Add(*host, address)],
-            (Cause::DroppedLogHangs(host), _) => vec![Step::OkToStop(*host)],
-            (Cause::CannotTake(host) | Cause::HostGone(host), _) => vec![Step::Remove(*host)],
-            (Cause::HostEmptied(host), _) => vec![Step::Remove(*host), Step::Undrain(*host)],
-            (Cause::SwitchDue { kind, .. }, _) => vec![Step::Switch(kind)],
-            (Cause::SingleCopies { .. }, _) => {
-                let single = logs.iter().filter(|log| log.wanted_copies == 1);
-                let steps = single.map(|log| Step::ThreeCopies(log.id));
-                steps.take(SINGLE_MAX).collect()
-            }
-            _ => Vec::new(),
+        }
+        (!parts.is_empty()).then(|| parts.join(", or "))
+    }
+
+    /// Returns shorter words if the step is about the hosts that an earlier one has `started`.
+    fn words_after_start(&self, started: &Hosts) -> Option<&'static str> {
+        match (self, &started.0[..]) {
+            (Self::CheckLinks(hosts), [_]) if hosts == started => Some("check its links"),
+            (Self::CheckLinks(hosts), _) if hosts == started => Some("check the links"),
+            (Self::Drain(host), [one]) if host == one => Some("drain it if it is dead"),
+            (Self::Remove(host), [one]) if host == one => Some("remove it"),
+            _ => None,
         }
     }
-}
 
-impl Step<'_> {
-    /// Returns `None` for the catalog, which no command takes.
-    fn line(&self, console: &str, names: &HashMap<LogId, &str>) -> Option<CommandLine> {
-        let name = |log| names.get(&log).copied().map(argument);
-        let (words, host) = match *self {
-            Self::OkToStop(host) => ("ok-to-stop".to_owned(), Some(host)),
-            Self::Add(host, address) => (format!("add {host} {}", argument(address)), None),
-            Self::Drain(host) => (format!("drain {host}"), None),
-            Self::Undrain(host) => (format!("undrain {host}"), None),
-            Self::Remove(host) => (format!("remove {host}"), None),
-            Self::Drop(log) => (format!("drop {}", name(log)?), None),
-            Self::ThreeCopies(log) => (format!("copies {} 3", name(log)?), None),
-            Self::Promote(log, host) => {
-                (format!("promote --host {host} {}", name(log)?), Some(host))
-            }
-            Self::Switch(kind) => (format!("switch {}", argument(kind)), None),
-            Self::Skip(log) => (format!("skip {}", name(log)?), None),
-            Self::Verify => ("verify".to_owned(), None),
-            Self::Restore(log) => (format!("restore {}", name(log)?), None),
-            Self::Rescue(host, last) => (format!("rescue --to {RESCUED}-{last}"), Some(host)),
-            Self::RestoreRescued(log, host, last) => {
-                let words = format!("restore --from {RESCUED}-{last} {}", name(log)?);
-                (words, Some(host))
-            }
-            Self::RescueAll(host) => (format!("rescue --to {RESCUED}"), Some(host)),
-            Self::RestoreAllRescued(host) => {
-                (format!("restore --all --from {RESCUED}"), Some(host))
-            }
+    fn words(&self, reader: Reader, started: Option<&Hosts>) -> String {
+        let own = match reader {
+            Reader::Library => None,
+            Reader::Server => self.for_server(),
+            Reader::Console => self.for_console(),
         };
-        let line = format!("{console} {words}");
-        let when = self.when();
-        Some(CommandLine { line, host, when })
+        own.or_else(|| Some(self.words_after_start(started?)?.to_owned()))
+            .unwrap_or_else(|| self.for_library())
     }
 
-    fn when(&self) -> Option<String> {
+    fn for_library(&self) -> String {
+        match self {
+            Self::SeeCatalog => "take the steps for the catalog".to_owned(),
+            Self::SeeHosts(hosts) => {
+                format!(
+                    "take the steps for {hosts}, and first any for a lost quorum of the catalog"
+                )
+            }
+            Self::SeeQuorum => "bring its quorum back first".to_owned(),
+            Self::Start(hosts) => format!("start {hosts}"),
+            Self::StartPrimary => "start the host of the former primary".to_owned(),
+            Self::StartSubstitute => "start one under the missing id".to_owned(),
+            Self::CheckLinks(hosts) => format!("check the links of {hosts}"),
+            Self::CheckDisk(hosts) => format!("check the disk of {hosts}"),
+            Self::AddSpace(hosts) => format!("add space on {hosts}"),
+            Self::Relieve(hosts) => format!("send fewer calls, or give {hosts} more processors"),
+            Self::AddHost => "add one more host".to_owned(),
+            Self::Restart(host) => format!(
+                "kill and restart host {host} once it is ok to stop, as a shutdown would wait for \
+                 that thread"
+            ),
+            Self::NewDirectory { host, later } => format!(
+                "keep the directory of host {later}, and open its page. If the catalog serves there, \
+                 and host {host} runs on an older copy of a disk, give host {host} a new directory"
+            ),
+            Self::Admit { host, .. } => format!("remove that cause, or stop host {host}"),
+            Self::Drain(host) => format!("drain host {host} if it is dead"),
+            Self::Undrain(host) => format!("undrain host {host}"),
+            Self::Remove(host) => format!("remove host {host}"),
+            Self::NameOtherHosts(_) => "name other hosts".to_owned(),
+            Self::RaiseCopies(_) => RAISE_COPIES.to_owned(),
+            Self::Switch(_) => SWITCH.to_owned(),
+            Self::Verify => {
+                format!("{NO_DELETES}, and `Archive::verify` names the moments that are left")
+            }
+            Self::DropUnfinished(_) => "drop the unfinished log and restore it again".to_owned(),
+            Self::Promote { host, .. } => format!(
+                "promote the copy on host {host}, which may discard the writes that only the \
+                 primary had. {NONE_RUNS}"
+            ),
+            Self::SkipFailing { hosts, .. } => format!(
+                "{OTHER_HALTS}. Otherwise call `Cluster::skip_command`, which shows this command, \
+                 and can restore the log without it. Or correct the state machine, and restart \
+                 {hosts} with it, never two at once. Keep the directories: no data is lost"
+            ),
+            Self::SkipHanging { hosts, .. } => format!(
+                "wait if the command is only slow. Otherwise call `Cluster::skip_command`, which \
+                 shows it, and can restore the log without it. Or correct the state machine, and \
+                 kill and restart {hosts} with it, never two at once"
+            ),
+            Self::Rescue { loss, .. } => format!(
+                "{}, rescue the log: stop host {best}, save the log there with \
+                 `Cluster::backup_stopped`, start host {best}, and call `restore_replacing`. That \
+                 discards the writes that only the lost copies had",
+                loss.warning(),
+                best = loss.best
+            ),
+            Self::RescueAll(loss) => format!(
+                "{}, rescue the logs into a new cluster: stop all hosts, save them with \
+                 `Archive::save_stopped`, start hosts on new directories, and call `restore_all`",
+                loss.warning()
+            ),
+            Self::Restore { empty, .. } => format!(
+                "unless {empty} can get the former disks back, restore a backup, or rescue the log \
+                 from the files that are left"
+            ),
+            Self::ByHand(words) => words.clone(),
+        }
+    }
+
+    /// Returns the words with the server's flags and commands, where they differ.
+    fn for_server(&self) -> Option<String> {
         Some(match self {
-            Self::Rescue(host, _) => format!("once host {host} is stopped"),
-            Self::RestoreRescued(_, host, _) => format!("once host {host} runs again"),
-            Self::RescueAll(_) => "once all hosts are stopped".to_owned(),
-            Self::RestoreAllRescued(_) => "once all hosts run on empty directories".to_owned(),
+            Self::SeeHosts(hosts) => format!("take the steps for {hosts}"),
+            Self::Undrain(host) => format!("order QUORATE DRAIN {host} OFF"),
+            Self::Remove(host) => format!("order QUORATE REMOVE {host}"),
+            Self::Promote { log, host } => {
+                format!(
+                    "promote the copy on host {host} with {} PROMOTE. {NONE_RUNS}",
+                    order_for(*log)
+                )
+            }
+            Self::SkipFailing { hosts, .. } => format!(
+                "{OTHER_HALTS}. Otherwise correct the state machine so that it applies this \
+                 command, and restart {hosts} with it, never two at once. Keep the directories: no \
+                 data is lost"
+            ),
+            Self::SkipHanging { hosts, .. } => format!(
+                "wait if the command is only slow. Otherwise correct the state machine, and kill \
+                 and restart {hosts} with it, never two at once"
+            ),
+            Self::Rescue { log, loss } => format!(
+                "{}, rescue the log: stop {kept}, save it with quorate-kv recover, then use restore \
+                 --replace-shard {log}",
+                loss.warning(),
+                kept = loss.kept
+            ),
+            Self::RescueAll(loss) => format!(
+                "{}, rescue the log into a new cluster: stop all hosts, and save each data set with \
+                 quorate-kv recover --database on {kept}. Use quorate-kv restore on new directories \
+                 for database 0, then create each other data set, and fill it with quorate-kv load",
+                loss.warning(),
+                kept = loss.kept
+            ),
+            _ => return None,
+        })
+    }
+
+    /// Returns the words for a console, where they differ. `lines.rs` has the commands.
+    fn for_console(&self) -> Option<String> {
+        Some(match self {
+            Self::Admit { host, .. } => format!(
+                "if host {host} belongs to this cluster, add it, as the status of each member \
+                 shows. Otherwise stop it"
+            ),
+            Self::Verify => {
+                format!("{NO_DELETES}. Verify the archive to see the moments that are left")
+            }
+            Self::SkipFailing { hosts, .. } => format!(
+                "{OTHER_HALTS}. Otherwise skip the command, which first shows it. Or restart \
+                 {hosts} with a corrected release, never two at once. Keep the directories: no data \
+                 is lost"
+            ),
+            Self::SkipHanging { hosts, .. } => format!(
+                "wait if the command is only slow. Otherwise skip it, which first shows it. Or \
+                 kill and restart {hosts} with a corrected release, never two at once"
+            ),
+            Self::Rescue { loss, .. } => format!(
+                "{}: stop host {best}, rescue its logs, start it again, and restore this log. That \
+                 discards the writes that only the lost copies had. The rescue fails for other logs \
+                 that have no copy there",
+                loss.warning(),
+                best = loss.best
+            ),
+            Self::RescueAll(loss) => format!(
+                "{}: stop all hosts, rescue the logs, move the directories of all hosts aside, \
+                 start the hosts, and restore all logs. That discards the writes that only the lost \
+                 copies had",
+                loss.warning()
+            ),
+            Self::Restore { empty, .. } => format!(
+                "unless {empty} can get the former disks back, restore the log. That discards the \
+                 writes that were not archived"
+            ),
             _ => return None,
         })
     }
 }
 
-/// Returns a user's text as one positional argument, which neither the shell nor the console takes
-/// for anything else.
-fn argument(text: &str) -> String {
-    let end_of_flags = if text.starts_with('-') { "-- " } else { "" };
-    let is_plain = |char: char| char.is_ascii_alphanumeric() || "-_./:@+".contains(char);
-    if text.chars().all(is_plain) {
-        return format!("{end_of_flags}{text}");
-    }
-    let mut quoted = format!("{end_of_flags}'");
-    for char in text.chars() {
-        if char == '\'' {
-            quoted.push_str(r"'\''");
-        } else if char.is_control() || char.escape_debug().len() > 2 {
-            // It cannot be seen, and may turn the rest of the line around.
-            quoted.push_str("'\"$(printf '");
-            for byte in char.to_string().bytes() {
-                let _ = write!(quoted, "\\{byte:03o}");
-            }
-            quoted.push_str("')\"'");
-        } else {
-            quoted.push(char);
-        }
-    }
-    quoted + "'"
-}
+const RAISE_COPIES: &str = "unless that is intended, set the number of copies to 3";
+const SWITCH: &str =
+    "switch to that version once you trust the release. Afterwards, no host can go back";
+const NO_DELETES: &str = "see that no rule or program deletes in the store. The cluster uploads the \
+                          present state again";
 
-impl Health {
-    /// Words the next steps for the console that `console` starts, and gives them their lines.
-    #[doc(hidden)]
-    pub fn word_for_console(&mut self, console: &str) {
-        let notes = self.open_duties();
-        self.findings.extend(notes);
-        let names = self.logs.iter().map(|log| (log.id, log.name.as_str()));
-        let names: HashMap<_, _> = names.collect();
-        let lost = self
-            .findings
-            .iter()
-            .filter(|finding| finding.cause.needs_rescue());
-        let last_lost = lost.filter_map(Finding::log).max().unwrap_or_default();
-        for finding in &mut self.findings {
-            let steps = finding.steps(&self.logs, last_lost);
-            let lines = steps.iter().filter_map(|step| step.line(console, &names));
-            finding.commands = lines.collect();
-            finding.reader = Reader::Console;
-        }
-        for log in [&mut self.catalog].into_iter().chain(&mut self.logs) {
-            for finding in &mut log.findings {
-                finding.reader = Reader::Console;
-            }
-            log.unmet.clear();
-            log.fill_sentences();
-        }
-        self.fill_sentences();
-    }
+/// Condition of a promotion. A host that is cut off takes the others for dead, and its copy would
+/// overwrite theirs.
+const NONE_RUNS: &str = "First see that no silent host of the log still runs";
 
-    /// Returns a note for each duty whose last command is missing. A program without a console
-    /// makes those calls at a time of its own choice, so it gets no such notes.
-    fn open_duties(&self) -> Vec<Finding> {
-        // A catalog without a quorum takes no order, and may not know where the copies are.
-        if !self.catalog.serves {
-            return Vec::new();
-        }
-        let note = |about, cause| Finding::of_server(about, cause, Level::Note);
-        let switches = self.kinds.iter().filter_map(|kind| {
-            let cause = Cause::SwitchDue {
-                kind: kind.name.clone(),
-                version: kind.switch_due?,
-            };
-            Some(note(Subject::Cluster, cause))
-        });
-        let hosts = self.hosts.iter();
-        let empty = hosts.filter(|host| host.copies == 0 && !self.catalog.hosts.contains(&host.id));
-        let removals = empty.filter_map(|host| {
-            let cause = match host.state {
-                HostState::Draining => Cause::HostEmptied(host.id),
-                HostState::Active if !host.is_heard => Cause::HostGone(host.id),
-                _ => return None,
-            };
-            Some(note(Subject::Host(host.id), cause))
-        });
-        switches.chain(removals).collect()
+/// Steps for a copy that has halted through no fault of its command.
+pub(super) const OTHER_HALTS: &str =
+    "if that reason is a full disk, add space, and if it is a damaged file, wait for the repair";
+
+/// Returns the start of a server's order for a log. Without the number of a shard, it would go to
+/// the first log.
+pub(super) fn order_for(log: LogId) -> String {
+    match log {
+        LogId::CATALOG => "QUORATE".to_owned(),
+        shard => format!("QUORATE SHARD {shard}"),
     }
 }
 
-#[test]
-fn a_name_is_one_argument_whatever_it_holds() {
-    assert_eq!(argument("acme-1"), "acme-1");
-    assert_eq!(argument("--all"), "-- --all");
-    assert_eq!(argument("o'neil; $(id)"), r"'o'\''neil; $(id)'");
-    assert_eq!(argument("é\u{202e}"), r#"'é'"$(printf '\342\200\256')"''"#);
+impl Loss {
+    /// Returns the words that precede a rescue.
+    fn warning(&self) -> String {
+        let Self { empty, kept, .. } = self;
+        format!(
+            "keep the directory of {kept}, which has the remaining data. Unless {empty} can get the \
+             former disks back"
+        )
+    }
 }

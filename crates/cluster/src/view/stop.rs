@@ -2,6 +2,7 @@
 
 use quorate_core::{Durability, NodeId};
 
+use super::Trouble;
 use super::health::{Health, HostHealth, LogHealth};
 use super::service::needed;
 use super::standing::{CopyHealth, Standing};
@@ -55,7 +56,7 @@ impl Health {
             return Some(format!("{} is moving to host {host}", log.title()));
         }
         let mut lists = log.voters.iter().filter(|voters| voters.contains(&host));
-        lists.find_map(|voters| {
+        let lacks_copies = lists.find_map(|voters| {
             let needed = needed(level, voters.len());
             let mut live = Vec::new();
             let mut reasons = Vec::new();
@@ -81,7 +82,29 @@ impl Health {
                 log.title(),
                 reasons.join(", ")
             ))
-        })
+        });
+        lacks_copies.or_else(|| self.need_for_primary(host, log))
+    }
+
+    /// Returns the reason for which `host` cannot pass on the lead of a log that gets no other
+    /// primary by itself.
+    fn need_for_primary(&self, host: NodeId, log: &LogHealth) -> Option<String> {
+        if log.policy.keeps_acknowledged() || !log.serves || log.leader != Some(host) {
+            return None;
+        }
+        let own = self.hosts.iter().find(|one| one.id == host)?;
+        let mut others = self.hosts.iter().filter(|other| other.id != host);
+        let why = if log.copy_on(host)?.trouble == Some(Trouble::DiskHangs) {
+            "its disk hangs"
+        } else if !others.any(|other| log.hosts.contains(&other.id) && own.is_linked(other)) {
+            "it is cut off from the other copies"
+        } else {
+            return None;
+        };
+        Some(format!(
+            "{} would have no primary, as host {host} cannot pass the lead on: {why}",
+            log.title()
+        ))
     }
 
     /// Returns a host on whose copy a log can rely, or the reason for which it cannot.

@@ -83,6 +83,12 @@ pub enum Trouble {
         seconds: u64,
         why: String,
     },
+    DiskHangs,
+    Deaf,
+    Overloaded,
+    Outpaces {
+        laggard: NodeId,
+    },
 }
 
 impl Trouble {
@@ -125,6 +131,8 @@ impl Trouble {
             copy.is_member_memory_full.then_some(Self::MemberMemoryFull),
             copy.slows_writes_for
                 .map(|laggard| Self::SlowsWrites { laggard }),
+            copy.outpaced.map(|laggard| Self::Outpaces { laggard }),
+            copy.is_host_overloaded.then_some(Self::Overloaded),
             copy.slow_kind.clone().map(|kind| Self::Slow { kind }),
         ];
         let of_archive = copy.archive.as_deref().map(Self::of_archive);
@@ -216,7 +224,12 @@ impl Trouble {
         self.lacks_room()
             || matches!(
                 self,
-                Self::Silent | Self::CrashLoop | Self::StoreBehind { .. }
+                Self::Silent
+                    | Self::CrashLoop
+                    | Self::StoreBehind { .. }
+                    | Self::DiskHangs
+                    | Self::Deaf
+                    | Self::Overloaded
             )
     }
 

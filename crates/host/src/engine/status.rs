@@ -82,6 +82,11 @@ pub struct CopyStatus {
     pub life: Life,
     /// Status of its journal.
     pub journal: JournalStatus,
+    /// `true` if so many records wait for the disk that it takes no requests.
+    pub is_journal_behind: bool,
+    /// `true` if its host has recently refused calls, because it is late. Only the copy of the
+    /// catalog has it.
+    pub is_host_overloaded: bool,
     /// Latencies of its disk and its links.
     pub measured: Health,
     /// Events since its start.
@@ -226,6 +231,8 @@ impl CopyStatus {
                 bytes_under_way: 0,
                 has_room: true,
             },
+            is_journal_behind: false,
+            is_host_overloaded: false,
             measured: Health {
                 disk: None,
                 link: None,

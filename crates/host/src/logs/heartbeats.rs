@@ -21,7 +21,7 @@ const HEAD: [u8; 2] = [128, 126];
 const VOUCHING: Duration = Duration::from_secs(5);
 /// Interval until a log has asked for one.
 const FIRST_INTERVAL: Duration = Duration::from_millis(50);
-/// Largest lateness that counts.
+/// Largest lateness that is taken off a silence. After a longer one, each silence begins anew.
 const LATENESS_MAX: Duration = Duration::from_secs(2);
 
 /// State of the exchange between one run of a host and the others. It does no I/O.
@@ -36,6 +36,8 @@ pub struct HostHeartbeats<C> {
     due: Option<Instant>,
     /// Longest recent delay of a tick. It fades with each further one.
     lateness: Duration,
+    /// Time of the last tick that was later than [`LATENESS_MAX`].
+    resumed_at: Instant,
     /// Hosts that get heartbeats, until when, and the connection that took the last one.
     receivers: MemberMap<(Instant, Option<C>)>,
     senders: MemberMap<Sender>,
@@ -62,10 +64,17 @@ pub struct HostTick {
 }
 
 impl Sender {
-    /// Allows for one lost heartbeat. An election timeout lasts at least three intervals.
-    fn is_silent(&self, now: Instant, interval: Duration, lateness: Duration) -> bool {
-        now.since(self.heard + lateness) > interval * 5 / 2
+    /// Returns the beginning of its silence, for a host that was late, or has stood still until `resumed_at`.
+    fn silent_since(&self, lateness: Duration, resumed_at: Instant) -> Instant {
+        // The elections that follow a silence must not make it look shorter.
+        self.interval
+            .map_or(self.heard, |_| self.heard.max(resumed_at) + lateness)
     }
+}
+
+/// Allows for one lost heartbeat. An election timeout lasts at least three intervals.
+fn is_too_long(silence: Duration, interval: Duration) -> bool {
+    silence > interval * 5 / 2
 }
 
 impl<C: Copy + Default + PartialEq> HostHeartbeats<C> {
@@ -112,20 +121,32 @@ impl<C: Copy + Default + PartialEq> HostHeartbeats<C> {
         }
         let sender = self.senders.get(&host)?;
         let lateness = self.lateness(now);
-        // The elections that follow a silence must not make it look shorter.
-        let excused = sender.interval.map_or(Duration::ZERO, |_| lateness);
+        let heard = now.min(sender.silent_since(lateness, self.resumed_at(now)));
         Some(HostContact {
             since: sender.since,
             arrived: sender.heard,
-            heard: now.min(sender.heard + excused),
-            is_silent: sender.is_silent(now, sender.interval.unwrap_or(self.interval()), excused),
+            heard,
+            is_silent: is_too_long(now.since(heard), sender.interval.unwrap_or(self.interval())),
             lateness,
         })
     }
 
+    /// Returns the time for which the next tick has been due.
+    #[doc(hidden)]
+    pub fn delay(&self, now: Instant) -> Duration {
+        self.due.map_or(Duration::ZERO, |due| now.since(due))
+    }
+
     fn lateness(&self, now: Instant) -> Duration {
-        let present = self.due.map_or(Duration::ZERO, |due| now.since(due));
-        present.clamp(self.lateness, LATENESS_MAX)
+        self.delay(now).clamp(self.lateness, LATENESS_MAX)
+    }
+
+    fn resumed_at(&self, now: Instant) -> Instant {
+        if self.delay(now) > LATENESS_MAX {
+            now
+        } else {
+            self.resumed_at
+        }
     }
 
     /// Handles the passing of time. `connection` returns the present control connection to a host.
@@ -133,9 +154,11 @@ impl<C: Copy + Default + PartialEq> HostHeartbeats<C> {
         let mut tick = HostTick::default();
         self.lateness = self.lateness * 15 / 16;
         self.lateness = self.lateness(now);
+        self.resumed_at = self.resumed_at(now);
         self.due = Some(now + self.interval());
         self.senders.retain(|host, sender| {
-            let is_silent = |interval| sender.is_silent(now, interval, self.lateness);
+            let silence = now.since(sender.silent_since(self.lateness, self.resumed_at));
+            let is_silent = |interval| is_too_long(silence, interval);
             if sender.interval.is_some_and(is_silent) {
                 sender.interval = None;
                 sender.has_changed = true;
@@ -143,7 +166,7 @@ impl<C: Copy + Default + PartialEq> HostHeartbeats<C> {
             if std::mem::take(&mut sender.has_changed) {
                 tick.changed.push(*host);
             }
-            now.since(sender.heard) < VOUCHING
+            sender.interval.is_some() || now.since(sender.heard) < VOUCHING
         });
         let micros = u32::try_from(self.interval().as_micros()).unwrap_or(u32::MAX);
         let frame = Bytes::from([&HEAD[..], &micros.to_le_bytes()].concat());
@@ -208,6 +231,17 @@ mod tests {
         let mut host = HostHeartbeats::default();
         host.on_frame(at(0), PEER, Life(1), HEARTBEAT);
         assert_eq!(changes(&mut host, &[0, 400, 450, 500]), [0, 500]);
+    }
+
+    #[test]
+    fn a_long_pause_is_no_silence_of_others_either() {
+        let mut host = HostHeartbeats::default();
+        host.on_frame(at(0), PEER, Life(1), HEARTBEAT);
+        assert_eq!(changes(&mut host, &[0]), [0]);
+        let contact = host.contact(at(60_000), PEER).expect("it was heard");
+        assert!(!contact.is_silent);
+        let ticks: Vec<_> = (60_000..62_000).step_by(50).collect();
+        assert_eq!(changes(&mut host, &ticks), [60_850]);
     }
 
     #[test]

@@ -55,10 +55,15 @@ impl JournalSteps {
         }
     }
 
-    /// Commits the queued records. Its sync counts as having taken `sync_time`.
-    pub fn step(&self, sync_time: Duration) {
+    /// Lets the last sync count as having taken this long, which decides on inline commits.
+    pub fn set_sync_time(&self, sync_time: Duration) {
         let micros = sync_time.as_micros() as u64;
         self.shared.sync_us.store(micros, Ordering::Relaxed);
+    }
+
+    /// Commits the queued records. Its sync counts as having taken `sync_time`.
+    pub fn step(&self, sync_time: Duration) {
+        self.set_sync_time(sync_time);
         let mut state = self.state();
         if let State::Running(worker) = &mut *state
             && let Some(outcome) = worker.step()

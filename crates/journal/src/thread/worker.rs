@@ -30,6 +30,9 @@ pub(super) trait InlineCommit {
         entries: &mut Vec<JournalRecord>,
     ) -> (Option<Mark>, SpareSegment);
 
+    /// Takes records that the thread has to append before those in the queue.
+    fn hold(&mut self, entries: &mut Vec<JournalRecord>);
+
     fn mark_beside_logs(&mut self) -> Result<(), JournalError>;
 
     fn compact(&mut self, needed: &NeededRecords) -> Result<bool, JournalError>;
@@ -52,6 +55,10 @@ impl<D: Disk> InlineCommit for SharedJournal<D> {
         // After a failure, the thread gets the same error and reports it.
         let durable = entries.is_empty().then(|| journal.sync().ok()).flatten();
         (durable, journal.room())
+    }
+
+    fn hold(&mut self, entries: &mut Vec<JournalRecord>) {
+        self.held.extend(entries.drain(..));
     }
 
     fn mark_beside_logs(&mut self) -> Result<(), JournalError> {
@@ -133,7 +140,9 @@ impl<D: Disk, F: FnMut(JournalEvent)> Step for Worker<D, F> {
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         locked.held.extend(self.taken.drain(..));
-        let done = match self.turn(&mut locked, work) {
+        let turned = self.turn(&mut locked, work);
+        self.shared.ended.fetch_add(1, Ordering::Relaxed);
+        let done = match turned {
             Ok(()) if work.stopping => locked.finish(),
             Ok(()) => return None,
             Err(error) => Err(error),
@@ -248,6 +257,7 @@ impl Shared {
 
     /// Takes all queued work, and swaps the records with the empty `entries`.
     fn take(&self, entries: &mut Vec<JournalRecord>) -> Work {
+        self.begun.fetch_add(1, Ordering::Relaxed);
         let mut queue = self.lock();
         queue.waiting = false;
         std::mem::swap(&mut queue.entries, entries);

@@ -161,6 +161,7 @@ impl Cluster {
             kinds,
             request_bytes_max: config.port.request_bytes_max.into(),
             stopped: StoppedCopies::new(id, host.clone(), stops),
+            calls: Arc::clone(&driver.mailbox.calls),
         });
         let service: Arc<dyn Service> = front.clone();
         let (stop, stopping) = watch::channel(());
@@ -315,7 +316,8 @@ impl Cluster {
         self.0.driver.ok_to_stop().await
     }
 
-    /// Stops this host, which stays in the cluster. It passes its leads on first, for at most 5 s.
+    /// Stops this host, which stays in the cluster. It passes its leads on first, for at most 5 s, or
+    /// 15 s if it is a primary at the level `one` or `none`.
     /// With an archive, its last uploads get another 5 s.
     ///
     /// Afterwards another process may use the directory and the ports. Clients that it has returned

@@ -324,7 +324,8 @@ impl Program for Typed {
             former = Some(view.set_catalog(keeper.catalog()));
             std::mem::swap(&mut view.health, &mut health);
             view.log = log;
-            view.is_leaderless = service.leaderless.contains(&LogId::CATALOG);
+            view.is_leaderless = service.leaderless.contains(&LogId::CATALOG)
+                || view.health.catalog.is_out_of_reach();
             view.is_outdated = keeper.has_older_catalog();
             view.hosts = hosts;
             std::mem::swap(&mut view.serving, &mut serving);

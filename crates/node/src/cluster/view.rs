@@ -17,6 +17,7 @@ use super::leadership::Fence;
 use super::machine::AnyMachine;
 use super::stops::StoppedCopies;
 use crate::Node;
+use crate::host::overload::{CallLimit, Stage};
 use crate::log::retries::{NO_ANSWER, Retrying};
 use crate::remote::calls::{Calls, Presence, Service};
 use crate::remote::hosts::CLUSTER;
@@ -47,7 +48,8 @@ pub(super) struct View {
     pub(super) health: Arc<Health>,
     /// `None` until a quorum has confirmed the catalog.
     pub(super) log: Option<Arc<CatalogLog>>,
-    /// `true` if that log is missing, or has had no leader for longer than an election takes.
+    /// `true` if that log is missing, has had no leader for longer than an election takes, or has
+    /// one that does not hear this host.
     pub(super) is_leaderless: bool,
     /// `true` if another host has told of drops or moves that the catalog lacks.
     pub(super) is_outdated: bool,
@@ -173,6 +175,7 @@ pub(super) struct Front {
     pub(super) kinds: Arc<Kinds>,
     pub(super) request_bytes_max: u64,
     pub(super) stopped: StoppedCopies,
+    pub(super) calls: Arc<CallLimit>,
 }
 
 /// Catalog in which a name was looked up, and the log that has it.
@@ -380,6 +383,8 @@ impl Front {
                 None => Err(NO_ANSWER),
             };
         };
+        let admit = || self.calls.admit(Stage::Serving, &copy.arrivals);
+        let _admitted = call.is_new_work().then(admit).transpose()?;
         let answer = if self.is_first_write(target, call) {
             Box::pin(self.first_write(target, &copy, call, body)).await
         } else {
@@ -413,6 +418,10 @@ impl Service for Front {
 
     fn retry_after(&self) -> Duration {
         RETRY_AFTER
+    }
+
+    fn call_limit(&self) -> Option<&CallLimit> {
+        Some(&self.calls)
     }
 
     fn presence(&self, target: Target) -> Presence {

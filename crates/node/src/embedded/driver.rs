@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::Instrument;
 
 use super::copy::{self, AnyNode, OpenCopy};
+use super::disk_check::DiskCheck;
 use super::program::Program;
 use super::{ClusterEnd, files};
 use crate::host::mailbox::Mailbox;
@@ -24,6 +25,7 @@ use crate::runtime::background::enqueue;
 use crate::runtime::blocking;
 use crate::runtime::clock::unix_time;
 use crate::runtime::tasks::{boxed, spawn_blocking_in};
+use crate::runtime::threads::before_turn;
 use crate::{Host, HostError, Node, StartError, StopReason};
 
 /// Time for an order to a log. The keeper gives it again if it is still needed.
@@ -58,7 +60,8 @@ pub struct Driver<P: Program> {
     /// Names of the logs whose copies were opened, for log lines after the catalog has dropped them.
     names: BTreeMap<CopyId, String>,
     host: Host,
-    mailbox: Mailbox,
+    pub(crate) mailbox: Mailbox,
+    disk: DiskCheck,
     /// Log that has the catalog.
     log: Option<Node<P::Machine>>,
     /// Tells of changes to the catalog, if the program runs that log and has other entries in it.
@@ -160,6 +163,7 @@ impl<P: Program> Driver<P> {
             names: BTreeMap::new(),
             host,
             mailbox,
+            disk: DiskCheck::default(),
             log: None,
             news: None,
             seen: (Position::ZERO, false),
@@ -239,7 +243,10 @@ impl<P: Program> Driver<P> {
     /// Takes turns until the host has to end. Dropping the future leaves nothing half done.
     pub async fn run(&mut self) -> ClusterEnd {
         loop {
+            before_turn().await;
             self.look().await;
+            self.look_at_disk();
+            self.take_waiting_messages();
             let actions = self.keeper.turn(self.mailbox.clocks.read(), &self.local);
             self.note(self.looked_at.clone());
             P::publish(self);
@@ -331,14 +338,39 @@ impl<P: Program> Driver<P> {
                         changed = self.catalog_changed();
                     }
                 }
-                Some((from, message)) = self.mailbox.received.recv() => match &message[..] {
-                    [FOR_PROGRAM, rest @ ..] if self.is_member(from) => {
-                        self.program.on_message(from, rest);
-                    }
-                    all => self.keeper.receive(self.mailbox.clocks.now(), from, all),
-                },
+                Some((from, message)) = self.mailbox.received.recv() => self.receive(from, &message),
                 Some(question) = self.questions.recv(), if is_consistent => question(self),
             }
+        }
+    }
+
+    fn receive(&mut self, from: NodeId, message: &[u8]) {
+        match message {
+            [FOR_PROGRAM, rest @ ..] if self.is_member(from) => self.program.on_message(from, rest),
+            all => self.keeper.receive(self.now(), from, all),
+        }
+    }
+
+    /// Lets a turn that is late see all reports, so that it does not take their hosts for silent.
+    fn take_waiting_messages(&mut self) {
+        for _ in 0..self.mailbox.received.len() {
+            if let Ok((from, message)) = self.mailbox.received.try_recv() {
+                self.receive(from, &message);
+            }
+        }
+    }
+
+    fn look_at_disk(&mut self) {
+        let Some(journal) = self.mailbox.journal.upgrade() else {
+            return;
+        };
+        let now = self.now();
+        self.local.disk_work = self.disk.pending_work(now, &journal);
+        if let Some(check) = self.disk.begin(now, &self.host.dir()) {
+            spawn_blocking_in(&mut self.tasks, move || {
+                let outcome = check();
+                Box::new(move |this: &mut Self| this.disk.on_ended(outcome))
+            });
         }
     }
 
@@ -393,6 +425,10 @@ impl<P: Program> Driver<P> {
             .filter(|(_, copy)| !copy.is_open)
         {
             self.program.describe_closed(*id, copy);
+        }
+        let catalog = self.local.copies.get_mut(&CopyId::CATALOG);
+        if let Some(state) = catalog.and_then(|copy| copy.log.as_mut()) {
+            state.copy.is_host_overloaded = self.mailbox.calls.is_refusing();
         }
         if !self.open.contains_key(&CopyId::CATALOG) {
             self.log = None;

@@ -6,6 +6,7 @@
 #![cfg_attr(not(feature = "policy"), allow(dead_code, reason = "for `Cluster`"))]
 
 pub(crate) mod copy;
+mod disk_check;
 pub(crate) mod driver;
 mod end;
 pub(crate) mod files;

@@ -1,8 +1,8 @@
 //! Parts of the first log. It keeps the files and the connections that a single member has always
 //! had: a journal in the directory itself, and a transport of its own.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use quorate_core::Incarnation;
@@ -11,6 +11,7 @@ use quorate_host::{RecoveryError, Settings, Store};
 use quorate_journal::{Identity, JournalError, Keep, MemDisk, mark_beside_logs};
 use quorate_transport::{Port, PortUser, Transport, Verdict};
 
+use super::shared_journal::SharedWriter;
 use crate::config::NodeConfig;
 use crate::error::StartError;
 use crate::host::HostConfig;
@@ -172,7 +173,8 @@ impl Peers for OwnTransport {
                 Some(port) => port.bind(PortUser::Node, bound, inbox, verifier).await?,
                 None => Transport::bind_with_verifier(bound, inbox, verifier).await?,
             };
-            let repeater = match Repeater::start(transport.clone(), parts.clocks, Box::new(|| ())) {
+            let no_journal = Weak::<SharedWriter>::new();
+            let repeater = match Repeater::start(transport.clone(), parts.clocks, no_journal) {
                 Ok(repeater) => repeater,
                 Err(error) => {
                     transport.shutdown(Duration::ZERO).await;

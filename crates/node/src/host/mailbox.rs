@@ -9,7 +9,9 @@ use quorate_core::{Configuration, Member, NodeId, StateMachine};
 use quorate_transport::{Frame, IncomingCall, Lane, Transport};
 use tokio::sync::mpsc;
 
+use crate::host::overload::CallLimit;
 use crate::host::route::FOR_HOST;
+use crate::host::shared_journal::SharedWriter;
 use crate::host::{Host, HostError};
 use crate::log::node::Node;
 use crate::runtime::clock::Clocks;
@@ -25,6 +27,9 @@ pub(crate) struct Mailbox {
     pub(crate) received: mpsc::Receiver<(NodeId, Bytes)>,
     pub(crate) transport: Transport,
     pub(crate) clocks: Clocks,
+    pub(crate) calls: Arc<CallLimit>,
+    /// It must not keep the journal open.
+    pub(crate) journal: Weak<SharedWriter>,
     links: Arc<Links>,
     held: Held,
     first: Option<FirstLinks>,
@@ -68,6 +73,8 @@ impl Host {
             received,
             transport: shared.transport.clone(),
             clocks: shared.clocks,
+            calls: Arc::clone(&shared.router.calls),
+            journal: Arc::downgrade(&shared.journal),
             links: Arc::clone(&shared.links),
             held: Held::new(),
             first: None,

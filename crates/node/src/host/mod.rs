@@ -10,13 +10,14 @@ mod log_config;
 pub(crate) mod mailbox;
 mod named_log;
 mod operations;
+pub(crate) mod overload;
 mod own_journal;
 #[cfg(feature = "policy")]
 pub(crate) mod policy;
 mod registry;
 mod route;
 mod shared;
-mod shared_journal;
+pub(crate) mod shared_journal;
 
 use std::any::Any;
 use std::fmt;

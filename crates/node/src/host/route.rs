@@ -19,6 +19,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 use tracing::{Instrument, Span};
 
+use super::overload::CallLimit;
 use crate::log::admission::Verifier;
 use crate::log::parts::{Addressing, Alert, Alerts, Connections, Frames};
 use crate::log::peer_inbox::Inbox;
@@ -28,6 +29,7 @@ use crate::runtime::gather::Gather;
 use crate::runtime::lock;
 use crate::runtime::memory::{Part, Share};
 use crate::runtime::tasks::{spawn, spawn_blocking};
+use crate::runtime::threads::before_turn;
 
 /// Number of logs whose admissions may wait for the disk at once, each on a thread.
 const DECISIONS_MAX: usize = 4;
@@ -51,6 +53,7 @@ pub(crate) struct Router {
     pub(crate) dropped: AtomicU64,
     clocks: Clocks,
     hosts: Mutex<HostHeartbeats<ConnectionId>>,
+    pub(super) calls: Arc<CallLimit>,
     gather: Gather,
     decisions: Semaphore,
     /// Latest time that an admission was given for its next tick.
@@ -86,6 +89,7 @@ impl Router {
             routes: RwLock::default(),
             mailbox: OnceLock::new(),
             dropped: AtomicU64::new(0),
+            calls: Arc::default(),
             gather: Gather::default(),
             decisions: Semaphore::new(DECISIONS_MAX),
             last_tick: Mutex::new(Instant::now()),
@@ -123,11 +127,16 @@ impl Router {
         drop(self.decisions.acquire().await);
     }
 
-    /// Sends the heartbeats of this host, and wakes the logs whose contacts change. Never returns.
+    /// Sends the heartbeats of this host, wakes the logs whose contacts change, and tells the limit on
+    /// calls how late the host is. Never returns.
     pub(crate) async fn send_heartbeats(&self, transport: &Transport) {
         loop {
+            before_turn().await;
+            let now = self.clocks.now();
+            let delay = lock(&self.hosts).delay(now);
+            self.calls.on_tick(delay);
             let connection = |to| transport.connection(to, Lane::Control);
-            let tick = lock(&self.hosts).tick(self.clocks.now(), connection);
+            let tick = lock(&self.hosts).tick(now, connection);
             for (to, heartbeat) in tick.heartbeats {
                 // The next one follows.
                 let _ = transport.send(to, Frame::new(Lane::Control, heartbeat));

@@ -94,9 +94,9 @@ impl SharedParts {
         let transport = port
             .bind(PortUser::Logs, bound, Arc::clone(&router) as _, verifier)
             .await?;
-        let flush = Box::new(weakly(&journal, SharedWriter::flush_now));
-        let repeater =
-            Repeater::start(transport.clone(), clocks, flush).map_err(StartError::Thread)?;
+        let watched = Arc::downgrade(&journal);
+        let repeater = Repeater::start(transport.clone(), clocks, watched);
+        let repeater = repeater.map_err(StartError::Thread)?;
         let peers = config.peers.clone();
         let links = Arc::new(Links::new(transport.clone(), config.id, peers, true));
         let disk = journal.directory.journal_disk();

@@ -18,6 +18,7 @@ use crate::log::parts::Writer;
 use crate::runtime::BoxFuture;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::gather::Gather;
+use crate::runtime::heartbeats::WatchedJournal;
 use crate::runtime::lock;
 use crate::runtime::tasks::spawn_blocking;
 use crate::runtime::threads::start_journal;
@@ -169,6 +170,17 @@ impl SharedWriter {
         self.thread.flush();
     }
 
+    /// Returns [`JournalThread::pending_work`].
+    pub(crate) fn pending_work(&self) -> Option<u64> {
+        self.thread.pending_work()
+    }
+
+    /// Returns [`JournalThread::finished_work`].
+    #[cfg(feature = "embedded")]
+    pub(crate) fn finished_work(&self) -> u64 {
+        self.thread.finished_work()
+    }
+
     /// Waits until the records of a log are durable.
     pub(crate) async fn flushed(&self, name: &LogName) -> Result<(), JournalError> {
         self.until(|table| table.is_durable(name)).await
@@ -259,6 +271,16 @@ impl SharedWriter {
     }
 }
 
+impl WatchedJournal for SharedWriter {
+    fn pending_work(&self) -> Option<u64> {
+        self.pending_work()
+    }
+
+    fn flush_now(&self) {
+        self.flush_now();
+    }
+}
+
 impl StreamWriter {
     fn append_with_others(&self, records: &mut Vec<JournalRecord>) {
         self.journal.queue((&self.name, self.id), records.drain(..));
@@ -296,10 +318,10 @@ impl Writer for StreamWriter {
         for record in records.iter_mut() {
             *record = table.append((&self.name, self.id), std::mem::take(record));
         }
-        let Some(upto) = journal.thread.try_commit_inline(records, limit) else {
-            let _ = journal.thread.append(records.drain(..));
-            return None;
-        };
+        let upto = journal
+            .thread
+            .commit_inline_or_append(records, limit, table)?;
+        let mut table = journal.directory.journal();
         journal.progress.on_durable(&mut table, upto, Some(self.id));
         Some(last)
     }

@@ -185,7 +185,9 @@ impl<L: ReplicatedLog + Send, S: StateMachine> TypedEngine<L, S> {
         );
         io.follow_participation(replica.participation(), || replica.log().status().last);
         io.follow_health(now, || replica.health(now));
-        io.warn_of_short_timeout(|| replica.log().too_far());
+        if let Some(trip) = replica.log().too_far() {
+            io.warn_of_short_timeout(trip, replica.is_host_overloaded());
+        }
         let version = replica.machine().version_in_use();
         publisher.publish_burst(replica.burst_bytes());
         io.require_version(version, replica.has_switched());
@@ -201,6 +203,7 @@ impl<L: ReplicatedLog + Send, S: StateMachine> TypedEngine<L, S> {
         let copy = &mut published.copy;
         self.engine.describe(copy);
         copy.journal = self.engine.journal(io);
+        copy.is_journal_behind = copy.journal.bytes_under_way > self.engine.config().budget.journal;
         copy.counters.messages_malformed = self.peers.malformed();
     }
 }

@@ -334,11 +334,9 @@ impl LogIo {
     }
 
     /// Warns once if the election timeout is too short for the round trip to the other members.
-    pub(crate) fn warn_of_short_timeout(&mut self, too_far: impl FnOnce() -> Option<Duration>) {
-        if !self.notes.has_warned_of_short_timeout
-            && let Some(trip) = too_far()
-        {
-            self.notes.has_warned_of_short_timeout = true;
+    /// A host that `is_late` has measured its own queues, and not the links.
+    pub(crate) fn warn_of_short_timeout(&mut self, trip: Duration, is_late: bool) {
+        if !std::mem::replace(&mut self.notes.has_warned_of_short_timeout, true) && !is_late {
             warn_of_round_trip(trip);
         }
     }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{Epoch, NodeId, RequestError, SessionError, SessionId};
+use quorate_core::{Epoch, NodeId, RequestError, Rng, SessionError, SessionId};
 use tokio::runtime::{Handle, Id};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::log::numbers::{Number, Sessions};
 use crate::runtime::clock::deadline_after;
+use crate::runtime::system::random;
 use crate::runtime::tasks::boxed;
 use crate::{Applied, SessionConfig};
 
@@ -27,8 +28,12 @@ pub(crate) const NO_ANSWER: RequestError = RequestError::NotLeader {
         node: NodeId::ZERO,
     },
 };
-/// Pause before the next member is asked, if one cannot serve at the moment.
+/// First pause before the next member is asked, if one cannot serve at the moment.
 pub(crate) const PAUSE: Duration = Duration::from_millis(20);
+/// Longest such pause. It is short, because it delays the first request after an election.
+const PAUSE_MAX: Duration = Duration::from_millis(160);
+/// Longest pause that grows from refusals for overload, without its jitter.
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// Kind of a request, for the choice of a member.
 #[derive(Clone, Copy)]
@@ -99,8 +104,18 @@ struct Opening {
 struct Attempts<'a, E> {
     of: &'a Shared<E>,
     until: Instant,
-    /// Time to wait for one member.
+    /// Time to wait for one member. It doubles after each round in which one was too slow.
     timeout: Duration,
+    /// `true` if an attempt ends by itself once its member is too slow.
+    is_self_timed: bool,
+    /// `true` if a member was too slow in this round.
+    was_slow: bool,
+    /// Number of the attempts that have failed in this round.
+    failed: u16,
+    /// Number of the rounds through all members.
+    rounds: u8,
+    /// Number of the refusals for overload.
+    refusals: u8,
     /// Index of the member for the next attempt.
     next: usize,
     /// Number of members in a row that have stopped.
@@ -230,6 +245,20 @@ impl<E: Endpoint> Retrying<E> {
     {
         let mut attempts = self.shared.attempts(Access::Read)?;
         attempts.timeout = timeout;
+        attempts.repeat(|member, _| ask(member)).await
+    }
+
+    /// Does the same for a request that may run for long. `ask` gets the time after which it has to
+    /// give up on a member that shows no sign of work.
+    pub(crate) async fn read_slowly<'a, T, F>(
+        &'a self,
+        ask: impl Fn(&'a E, Duration) -> F,
+    ) -> Result<T, RequestError>
+    where
+        F: Future<Output = Result<T, RequestError>>,
+    {
+        let mut attempts = self.shared.attempts(Access::Read)?;
+        attempts.is_self_timed = true;
         attempts.repeat(ask).await
     }
 
@@ -237,7 +266,7 @@ impl<E: Endpoint> Retrying<E> {
     pub(crate) async fn close(&self) -> Result<(), RequestError> {
         for session in self.shared.sessions.take_unused() {
             let mut attempts = self.shared.attempts(Access::Write)?;
-            match attempts.repeat(|member| member.close(session)).await {
+            match attempts.repeat(|member, _| member.close(session)).await {
                 Ok(()) | Err(RequestError::Session(_)) => {}
                 Err(failure) => return Err(failure),
             }
@@ -252,7 +281,7 @@ impl<E: Endpoint> Shared<E> {
         let mut attempts = self.attempts(Access::Write)?;
         attempts.until = until;
         // If an attempt opens a session without an answer, that one expires.
-        let open = |member| async move {
+        let open = |member, _| async move {
             let asked_at = Instant::now();
             Ok((E::open(member, self.config.ttl).await?, asked_at))
         };
@@ -282,6 +311,11 @@ impl<E: Endpoint> Shared<E> {
             of: self,
             until: deadline_after(self.config.deadline),
             timeout: self.config.patience,
+            is_self_timed: false,
+            was_slow: false,
+            failed: 0,
+            rounds: 0,
+            refusals: 0,
             next: self.first(access)?,
             stopped: 0,
             maybe: false,
@@ -327,7 +361,7 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
         command: &Bytes,
     ) -> Result<Applied<E::Reply>, RequestError> {
         loop {
-            let apply = |member: &'a E| member.apply(number.place, version, command.clone());
+            let apply = |member: &'a E, _| member.apply(number.place, version, command.clone());
             let failure = match self.wait_for(apply).await {
                 Ok(applied) => {
                     number.is_applied = true;
@@ -347,7 +381,7 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
     }
 
     /// Repeats a request that does no harm if it is carried out twice.
-    async fn repeat<T, F>(&mut self, ask: impl Fn(&'a E) -> F) -> Result<T, RequestError>
+    async fn repeat<T, F>(&mut self, ask: impl Fn(&'a E, Duration) -> F) -> Result<T, RequestError>
     where
         F: Future<Output = Result<T, RequestError>>,
     {
@@ -362,14 +396,24 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
     }
 
     /// Waits for the answer of one member.
-    async fn wait_for<T, F>(&mut self, ask: impl FnOnce(&'a E) -> F) -> Result<T, RequestError>
+    async fn wait_for<T, F>(
+        &mut self,
+        ask: impl FnOnce(&'a E, Duration) -> F,
+    ) -> Result<T, RequestError>
     where
         F: Future<Output = Result<T, RequestError>>,
     {
         self.unanswered.get_or_insert(self.next as u16);
-        let until = self.until.min(deadline_after(self.timeout));
-        let answer = timeout_at(until, ask(self.member())).await;
-        let answer = answer.unwrap_or(Err(RequestError::Unknown))?;
+        let timeout_ends = deadline_after(self.timeout);
+        let until = if self.is_self_timed {
+            self.until
+        } else {
+            self.until.min(timeout_ends)
+        };
+        let answer = timeout_at(until, ask(self.member(), self.timeout)).await;
+        let answer = answer.unwrap_or(Err(RequestError::Unknown));
+        self.was_slow |= answer.is_err() && timeout_ends <= Instant::now();
+        let answer = answer?;
         self.unanswered = None;
         self.of.prefer(self.next);
         Ok(answer)
@@ -378,32 +422,63 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
     /// Prepares the next attempt after `failure`, or returns the final error.
     async fn after(&mut self, failure: RequestError) -> Result<(), RequestError> {
         let members = &self.of.members;
-        let count = members.iter().filter(|it| it.is_present()).count();
+        let count = || members.iter().filter(|it| it.is_present()).count();
         self.stopped = match failure {
             RequestError::Stopped => self.stopped + 1,
             _ => 0,
         };
         let wait = match failure {
-            RequestError::Overloaded { retry_after } => Some(retry_after),
+            RequestError::Overloaded { retry_after } => Some(self.back_off(retry_after)),
             RequestError::NotLeader { .. }
             | RequestError::NoRoom
             | RequestError::TooStale { .. }
             | RequestError::NotApplied { .. }
-            | RequestError::Unknown => Some(PAUSE),
+            | RequestError::Unknown => Some(doubled(PAUSE, self.rounds).min(PAUSE_MAX)),
             // Gives up only once all members have stopped.
-            RequestError::Stopped if self.stopped < count => Some(Duration::ZERO),
+            RequestError::Stopped if self.stopped < count() => Some(Duration::ZERO),
             RequestError::Stopped | RequestError::TooLarge { .. } | RequestError::Session(_) => {
                 self.unanswered = None;
                 None
             }
         };
-        let Some(wait) = wait.filter(|wait| deadline_after(*wait) < self.until) else {
+        let is_in_time = |wait: &Duration| {
+            // An overloaded member is slow, too. Cut short, the attempt would end as unknown.
+            let is_overloaded = matches!(failure, RequestError::Overloaded { .. });
+            let needed = if is_overloaded {
+                BACKOFF_MAX / 2
+            } else {
+                Duration::ZERO
+            };
+            deadline_after(wait.saturating_add(needed.min(*wait))) < self.until
+        };
+        let Some(wait) = wait.filter(is_in_time) else {
             return Err(self.final_error(failure));
         };
+        self.failed += 1;
+        if usize::from(self.failed) >= count() {
+            self.end_round();
+        }
         let mut later = (self.next + 1..members.len()).chain(0..=self.next);
         self.next = later.find(|at| members[*at].is_present()).unwrap_or(0);
         sleep(wait).await;
         self.check_deadline(failure)
+    }
+
+    /// Returns the pause after a refusal for overload. Callers that were refused together must not
+    /// come back together, and each further refusal costs the members time that they lack.
+    fn back_off(&mut self, retry_after: Duration) -> Duration {
+        let pause = doubled(retry_after, self.refusals).min(BACKOFF_MAX);
+        self.refusals = self.refusals.saturating_add(1);
+        let jitter = Rng::new(random()).duration(Duration::ZERO, pause / 2);
+        retry_after.max(pause).saturating_add(jitter)
+    }
+
+    fn end_round(&mut self) {
+        self.failed = 0;
+        self.rounds = self.rounds.saturating_add(1);
+        if std::mem::take(&mut self.was_slow) {
+            self.timeout = self.timeout.saturating_mul(2);
+        }
     }
 
     /// Fails if the deadline has passed, as it may while the future is not polled. A command that
@@ -424,6 +499,10 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
             failure
         }
     }
+}
+
+fn doubled(time: Duration, times: u8) -> Duration {
+    time.saturating_mul(2_u32.saturating_pow(times.into()))
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -563,6 +642,35 @@ mod tests {
         assert_eq!(place_of(&client, "other").await, (1, 1));
         sleep(client.config().deadline).await;
         assert_eq!(paused.await.err(), Some(NO_ANSWER));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_patience_grows_until_a_slow_member_can_answer() {
+        let client = client_with_ids(&[]);
+        let patience = client.config().patience;
+        let began = Instant::now();
+        let read = client.read(patience, |_| sleep(patience * 3).map(Ok));
+        assert_eq!(read.await, Ok(()));
+        assert_eq!(began.elapsed(), patience * (1 + 2 + 3) + PAUSE * (1 + 2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pauses_grow_with_each_refusal_and_the_call_ends_as_refused() {
+        let client = client_with_ids(&[]);
+        let refusal = RequestError::Overloaded { retry_after: PAUSE };
+        let times = Mutex::new(Vec::new());
+        let read = client.read(Duration::MAX, |_| async {
+            lock(&times).push(Instant::now());
+            Err::<(), _>(refusal)
+        });
+        assert_eq!(read.await, Err(refusal));
+        let times = lock(&times);
+        assert!(times.len() > 8);
+        for (pair, count) in times.windows(2).zip(0..) {
+            let least = doubled(PAUSE, count).min(BACKOFF_MAX);
+            let pause = pair[1] - pair[0];
+            assert!(least <= pause && pause < least * 2, "{count}: {pause:?}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

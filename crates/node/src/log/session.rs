@@ -18,7 +18,8 @@ pub struct SessionConfig {
     pub ttl: Duration,
     /// Time limit for a command, retries included. [`Duration::MAX`] means none. Default: 30 s.
     pub deadline: Duration,
-    /// Time to wait for one member before the next is asked. Default: 2 s.
+    /// Time to wait for one member before the next is asked. It doubles after each round through the
+    /// members in which one was too slow. Default: 2 s.
     pub patience: Duration,
 }
 

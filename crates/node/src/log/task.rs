@@ -22,6 +22,7 @@ use crate::runtime::file_check::Checked;
 use crate::runtime::gather::let_others_run;
 use crate::runtime::heartbeats::has_other_threads;
 use crate::runtime::tasks::spawn_blocking;
+use crate::runtime::threads::before_turn;
 
 /// One run of a log.
 pub(crate) struct Task<S: StateMachine> {
@@ -72,6 +73,7 @@ impl<S: StateMachine> Task<S> {
         // Number of pending requests when there last were any.
         let (mut is_stopping, mut last_open) = (false, 0);
         loop {
+            before_turn().await;
             if !is_stopping && self.queues.stop.is_raised() {
                 is_stopping = true;
                 tracing::info!("stopping");

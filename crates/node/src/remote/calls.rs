@@ -20,6 +20,7 @@ use super::messages::{
 use super::queries::Queries;
 use super::view_threads::ViewThreads;
 use crate::Node;
+use crate::host::overload::{Arrivals, CallLimit};
 use crate::log::request::{self, WriteKind};
 use crate::log::retries::NO_ANSWER;
 use crate::runtime::BoxFuture;
@@ -44,6 +45,11 @@ pub(crate) trait Service: Send + Sync {
 
     /// Returns the shortest time after which a rejected request may succeed.
     fn retry_after(&self) -> Duration;
+
+    /// Returns the limit that clients in the process of a host obey.
+    fn call_limit(&self) -> Option<&CallLimit> {
+        None
+    }
 
     /// Says whether it has a copy of a log of a cluster.
     fn presence(&self, _: Target) -> Presence {
@@ -80,6 +86,8 @@ pub(crate) struct Calls<S: StateMachine> {
     codec: Codec<S>,
     queries: Arc<Queries>,
     exports: Exports,
+    #[cfg_attr(not(feature = "policy"), expect(dead_code, reason = "for clusters"))]
+    pub(crate) arrivals: Arrivals,
 }
 
 impl<S: StateMachine> Calls<S> {
@@ -89,6 +97,7 @@ impl<S: StateMachine> Calls<S> {
             codec,
             queries: Queries::new(threads),
             exports: Exports::new(),
+            arrivals: Arrivals::default(),
         }
     }
 

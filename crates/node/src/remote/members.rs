@@ -126,10 +126,7 @@ impl Members {
         call: Call,
         query: &Bytes,
     ) -> Result<(Applied<Bytes>, Duration), ClientError> {
-        let SessionConfig {
-            patience, deadline, ..
-        } = *self.retrying.config();
-        let answer = self.retrying.read(deadline, |member| async move {
+        let answer = self.retrying.read_slowly(|member, patience| async move {
             let began = Instant::now();
             let (position, reply) = member.query(call, query, patience).await?;
             let position = Position(position);
@@ -281,6 +278,10 @@ impl Members {
         let members = self.retrying.members();
         if self.route().is_some_and(|route| route.is_gone()) && error != RequestError::Unknown {
             return ClientError::Gone;
+        }
+        if matches!(error, RequestError::Overloaded { .. }) {
+            // A member has answered, and this has to be cheap.
+            return error.into();
         }
         let members: Vec<_> = members.iter().filter_map(Member::remote).collect();
         let others: Option<Vec<_>> = members.iter().map(|it| it.other_history()).collect();

@@ -84,6 +84,17 @@ pub(crate) enum Call {
     Stopped,
 }
 
+impl Call {
+    /// Returns `true` if an overloaded host may refuse it. Other calls only continue what was
+    /// admitted, or wait without work.
+    pub(crate) const fn is_new_work(self) -> bool {
+        matches!(
+            self,
+            Self::Apply { .. } | Self::Read { .. } | Self::Query { .. } | Self::Export { .. }
+        )
+    }
+}
+
 /// One history of one log of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Target {

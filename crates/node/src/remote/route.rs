@@ -15,6 +15,7 @@ use super::calls::Presence;
 use super::connection::Remote;
 use super::hosts::{Distance, Hosts, REFRESH_EVERY};
 use super::messages::{Answer, Call, Found, Lookup, Request, Target};
+use crate::host::overload::{Arrivals, CallLimit, Stage};
 use crate::log::retries::{Access, NO_ANSWER, PAUSE, lock};
 use crate::runtime::background::spawn_steady;
 use crate::runtime::clock::deadline_after;
@@ -39,6 +40,7 @@ pub(super) struct Route {
     stops: Mutex<Stops>,
     is_looking: AtomicBool,
     is_gone: AtomicBool,
+    arrivals: Arrivals,
 }
 
 struct Stops {
@@ -101,6 +103,7 @@ impl Route {
             }),
             is_looking: AtomicBool::new(false),
             is_gone: AtomicBool::new(false),
+            arrivals: Arrivals::default(),
         };
         this.learn(found);
         this
@@ -220,6 +223,10 @@ impl Route {
         if self.is_gone() {
             return Err(RequestError::Stopped);
         }
+        let own = self.all.local().and_then(|host| host.local.as_ref());
+        let limit = own.and_then(|host| host.call_limit().filter(|_| call.is_new_work()));
+        let admit = |limit| CallLimit::admit(limit, Stage::Sending, &self.arrivals);
+        let _admitted = limit.map(admit).transpose()?;
         let began = Instant::now();
         let (host, is_stale) = {
             let stops = lock(&self.stops);

@@ -80,6 +80,9 @@ pub(crate) fn exists(path: &Path) -> bool {
 pub(crate) fn is_directory(path: &Path) -> bool {
     match simulated(path) {
         Some((disk, name)) => exists(path) && disk.open(name).is_err(),
+        // The root of a simulated disk has no parent that lists it.
+        #[cfg(feature = "simulation")]
+        None if Directory::at(path).is_some() => true,
         None => path.is_dir(),
     }
 }

@@ -5,7 +5,8 @@
 //!
 //! A task could not do this. While one worker of tokio is busy, the others may sleep without watching timers and sockets, and no
 //! other worker takes the task that the busy one woke last. That is often the one which sends and
-//! syncs for all logs of a host, so the thread stands in for it, too.
+//! syncs for all logs of a host, so the thread stands in for it, too. It also wakes another worker
+//! while one may be within a sync of its own, so that a disk that hangs does not freeze the host.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -135,19 +136,28 @@ pub(crate) fn has_other_threads() -> bool {
         .is_ok_and(|runtime| runtime.runtime_flavor() != RuntimeFlavor::CurrentThread)
 }
 
+/// Journal that the logs of a host share.
+pub(crate) trait WatchedJournal: Send + Sync {
+    /// Returns a number that stays the same for as long as the disk finishes no pending work.
+    fn pending_work(&self) -> Option<u64>;
+
+    /// Lets the disk begin with the records that are waiting.
+    fn flush_now(&self);
+}
+
 impl Repeater {
     /// Starts the thread. A current-thread runtime gets none, because its clock and its sockets may be simulated.
     ///
-    /// During a slow command, it calls `flush_journal` again and again.
+    /// `journal` is the one that the logs share, if they do.
     #[allow(clippy::disallowed_methods, reason = "a simulation gets no thread")]
     pub(crate) fn start(
         transport: Transport,
         clocks: Clocks,
-        flush_journal: Box<dyn Fn() + Send>,
+        journal: Weak<dyn WatchedJournal>,
     ) -> io::Result<Arc<Self>> {
         let logs = Arc::<Logs>::default();
         let (theirs, runtime) = (Arc::clone(&logs), Handle::current());
-        let run = move || repeat(&theirs, &transport, clocks, &runtime, &flush_journal);
+        let run = move || repeat(&theirs, &transport, clocks, &runtime, &journal);
         let builder = thread::Builder::new().name("quorate-heartbeats".to_owned());
         let thread = has_other_threads().then(|| builder.spawn(run));
         let thread = thread.transpose()?;
@@ -257,9 +267,14 @@ fn repeat(
     transport: &Transport,
     clocks: Clocks,
     runtime: &Handle,
-    flush_journal: &dyn Fn(),
+    journal: &Weak<dyn WatchedJournal>,
 ) {
+    let mut former_work = None;
     while !logs.stopping.load(Ordering::Acquire) {
+        let work = journal.upgrade().and_then(|journal| journal.pending_work());
+        if std::mem::replace(&mut former_work, work) == work && work.is_some() {
+            runtime.spawn(async {});
+        }
         if logs.applying.load(Ordering::Relaxed) == 0 {
             thread::park_timeout(EVERY);
             continue;
@@ -274,7 +289,9 @@ fn repeat(
         if !due.is_empty() {
             // This wakes a worker, which then watches the sockets, so that the answers are there when the event loop goes on.
             runtime.spawn(async {});
-            flush_journal();
+            if let Some(journal) = journal.upgrade() {
+                journal.flush_now();
+            }
             transport.flush_all();
         }
         for (to, connection, frame) in due.into_iter().flatten() {

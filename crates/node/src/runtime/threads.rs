@@ -103,6 +103,18 @@ pub(crate) async fn before_disk() {
     Process::await_disk().await;
 }
 
+/// Takes the time for which a task of a late host waits for a processor in a simulation.
+#[cfg_attr(
+    not(feature = "simulation"),
+    allow(clippy::unused_async, reason = "for simulations")
+)]
+pub(crate) async fn before_turn() {
+    #[cfg(feature = "simulation")]
+    if let Some(delay) = Process::current().and_then(|process| process.draw_lateness()) {
+        Box::pin(tokio::time::sleep(delay)).await;
+    }
+}
+
 struct Unpark(thread::Thread);
 
 impl Wake for Unpark {

@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
+use quorate_transport::Firewall;
+
 use super::{STEADY, Simulation};
-use crate::runtime::simulated::name;
+use crate::runtime::simulated::{DiskSpeed, name};
 use crate::{Health, SessionConfig};
 
 const SECOND: Duration = Duration::from_secs(1);
+/// Time in which a cluster works around a disk that hangs, or a host that receives nothing.
+const NOTICED_WITHIN: Duration = Duration::from_secs(10);
 /// Longest wait for the call of a disk in which a process is to die.
 const CALL_WITHIN: Duration = Duration::from_millis(300);
 
@@ -42,10 +46,34 @@ impl Simulation {
         self.machine(id).0.set_free_space(bytes);
     }
 
+    /// Lets the disk of a host finish no write, until [`Self::heal`] or the end of its process.
+    pub fn hang_disk(&mut self, id: u64) {
+        self.note(id, "gets a disk that hangs");
+        self.machine(id).0.set_disk_speed(Some(DiskSpeed::Hangs));
+    }
+
+    /// Lets each write to the disk of a host take this long, until [`Self::heal`] or the end of its
+    /// process.
+    pub fn slow_disk(&mut self, id: u64, time: Duration) {
+        self.note(id, &format!("gets a disk that takes {time:?}"));
+        let speed = DiskSpeed::Exactly(time);
+        self.machine(id).0.set_disk_speed(Some(speed));
+    }
+
+    /// Lets each turn of a host's logs and timers wait up to this long, as on a machine that lacks
+    /// processor time. That lasts until [`Self::heal`] or the end of its process.
+    pub fn make_late(&mut self, id: u64, most: Duration) {
+        self.note(id, &format!("is late by up to {most:?}"));
+        self.machine(id).0.set_lateness(most);
+    }
+
     /// Drops the program of a host, lets its copies take snapshots, and
-    /// [shuts it down](crate::Cluster::shutdown).
+    /// [shuts it down](crate::Cluster::shutdown). A disk that hangs goes on first.
     pub fn stop(&mut self, id: u64) {
-        if let Some(run) = &self.machine(id).0.run {
+        if let Some(run) = &self.machine(id).0.run.clone() {
+            if run.process.disk_speed.get() == DiskSpeed::Hangs {
+                self.machine(id).0.set_disk_speed(None);
+            }
             run.stop.notify_one();
             self.note(id, "is told to stop");
         }
@@ -70,6 +98,15 @@ impl Simulation {
         self.hold(one, other);
     }
 
+    /// Holds back what `from` sends to the ports of `to`, as a firewall does, until [`Self::heal`].
+    /// The connections that `to` has opened go on working.
+    pub fn cut_one_way(&mut self, from: u64, to: u64) {
+        self.note(from, &format!("is cut off from the ports of {}", name(to)));
+        self.machine(from);
+        let network = self.machine(to).1;
+        Firewall::block(network.lookup(name(from)), network.lookup(name(to)));
+    }
+
     /// [Cuts](Self::cut) a host off from all present hosts and clients.
     pub fn isolate(&mut self, id: u64) {
         self.note(id, "is cut off from all");
@@ -83,23 +120,26 @@ impl Simulation {
         self.machine(other).1.hold(name(one), name(other));
     }
 
-    /// Mends all links, and starts all hosts and clients that are down.
+    /// Mends all links, disks and late hosts, and starts all hosts and clients that are down.
     pub fn heal(&mut self) {
         self.record.note("all faults end");
+        Firewall::open(|_, _| true);
         let all = self.all();
         for (id, machine) in &mut self.machines {
             for other in &all {
                 self.network.release(name(*id), name(*other));
             }
-            machine.set_disk_time(None);
+            machine.set_disk_speed(None);
+            machine.set_lateness(Duration::ZERO);
             if machine.run.is_none() && !machine.is_removed {
                 machine.start(&mut self.network);
             }
         }
     }
 
-    /// Draws faults for at least this long: crashes, power losses, stops, cuts and slow disks, also
-    /// of all hosts at once. Then it [heals](Self::heal) and [settles](Self::settle).
+    /// Draws faults for at least this long: crashes, power losses and stops, also of all hosts at
+    /// once, cuts in one or both ways, disks that are slow or hang, and late hosts. Then it
+    /// [heals](Self::heal) and [settles](Self::settle).
     ///
     /// Some outages outlast the default deadline of a client. A host loses its disk only while the
     /// cluster is settled, and each log has three live copies.
@@ -124,7 +164,7 @@ impl Simulation {
         let hosts = self.hosts();
         let host = self.victim();
         let any = self.pick(&self.all());
-        match self.random(24) {
+        match self.random(28) {
             0..4 => {
                 self.await_disk_call(host);
                 self.crash(host);
@@ -149,9 +189,25 @@ impl Simulation {
                 }
                 self.wait(SessionConfig::default().deadline + SECOND * 3);
             }
+            22 => {
+                self.hang_disk(host);
+                self.wait_up_to(NOTICED_WITHIN);
+            }
+            23 => {
+                for other in self.all().into_iter().filter(|other| *other != host) {
+                    self.cut_one_way(other, host);
+                }
+                self.wait_up_to(NOTICED_WITHIN);
+            }
+            24 if any != host => self.cut_one_way(host, any),
+            25 => {
+                let most = [SECOND / 20, SECOND / 2, SECOND * 5][self.random(3) as usize];
+                self.make_late(host, most);
+            }
             _ => {
                 self.note(host, "gets a slow disk");
-                self.machine(host).0.set_disk_time(Some(SECOND / 4));
+                let speed = DiskSpeed::UpTo(SECOND / 4);
+                self.machine(host).0.set_disk_speed(Some(speed));
             }
         }
     }

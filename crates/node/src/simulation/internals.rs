@@ -2,14 +2,16 @@
 
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_journal::MemDisk;
+use quorate_transport::Firewall;
 
 use super::Simulation;
 use super::seeds::EXPECTED_PANIC;
-use crate::Cluster;
 use crate::runtime::simulated::{Process, name, stand_still};
+use crate::{Cluster, Health};
 
 /// Returns the disk of the calling process.
 pub fn disk() -> MemDisk {
@@ -78,6 +80,29 @@ impl Simulation {
     pub fn pass_packets(&mut self, from: u64, to: u64) {
         self.note(from, &format!("reaches {} again", name(to)));
         self.network.repair_oneway(name(from), name(to));
+    }
+
+    /// Ends the cuts between a host and all others.
+    pub fn mend_links(&mut self, id: u64) {
+        self.note(id, "has its links again");
+        for other in self.machines.keys() {
+            self.network.release(name(id), name(*other));
+        }
+        let own = self.network.lookup(name(id));
+        Firewall::open(|from, to| from == own || to == own);
+    }
+
+    /// Gives the disk and the processor of a host their usual speed.
+    pub fn mend_machine(&mut self, id: u64) {
+        self.note(id, "has its usual speed again");
+        let machine = self.machine(id).0;
+        machine.set_disk_speed(None);
+        machine.set_lateness(Duration::ZERO);
+    }
+
+    /// Returns the health of a host after its last turn. `None` if it runs no cluster.
+    pub fn health(&mut self, id: u64) -> Option<Arc<Health>> {
+        Some(self.machine(id).0.cluster()?.last_health())
     }
 
     /// Sets the time that each packet takes between two machines.

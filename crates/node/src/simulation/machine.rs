@@ -16,7 +16,7 @@ use super::Simulation;
 use super::program::{Exit, Job, Program, Run};
 use crate::Cluster;
 use crate::runtime::files::remove_directory;
-use crate::runtime::simulated::{Process, Record, name};
+use crate::runtime::simulated::{DiskSpeed, Process, Record, name};
 
 /// Wall time at the beginning, since 1970.
 const EPOCH: Duration = Duration::from_secs(1_800_000_000);
@@ -101,7 +101,8 @@ impl Machine {
             dir: self.dir.clone(),
             disk: self.disk.clone(),
             segment_bytes: self.segment_bytes,
-            disk_time: self.usual_disk_time.into(),
+            disk_speed: DiskSpeed::UpTo(self.usual_disk_time).into(),
+            lateness: Cell::default(),
             epoch: Cell::new(self.epoch),
             rng: self.rng.fork().into(),
             record: Rc::clone(&self.record),
@@ -168,12 +169,18 @@ impl Machine {
         self.segment_bytes = None;
     }
 
-    /// Sets the longest wait for the disk until the process ends. `None` is the usual one.
-    pub(super) fn set_disk_time(&self, time: Option<Duration>) {
+    /// Sets the speed of the disk until the process ends. `None` is the usual one.
+    pub(super) fn set_disk_speed(&self, speed: Option<DiskSpeed>) {
         if let Some(run) = &self.run {
-            run.process
-                .disk_time
-                .set(time.unwrap_or(self.usual_disk_time));
+            let usual = DiskSpeed::UpTo(self.usual_disk_time);
+            run.process.set_disk_speed(speed.unwrap_or(usual));
+        }
+    }
+
+    /// Sets the longest wait for a processor until the process ends.
+    pub(super) fn set_lateness(&self, most: Duration) {
+        if let Some(run) = &self.run {
+            run.process.lateness.set(most);
         }
     }
 

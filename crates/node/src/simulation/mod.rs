@@ -320,6 +320,7 @@ impl Drop for Simulation {
         for machine in self.machines.values_mut() {
             machine.kill(&mut self.network);
         }
+        quorate_transport::Firewall::open(|_, _| true);
         let _ = remove_directory(&self.dir);
     }
 }

@@ -101,3 +101,17 @@ fn a_primary_with_a_successor_is_not_live_even_if_it_commits_by_itself() {
         assert_eq!(bench.keeper.view().logs[0].copies[0].standing, standing);
     }
 }
+
+#[test]
+fn a_backup_that_a_restart_has_stopped_in_a_transfer_finishes_it_at_the_level_one() {
+    for (own_epoch, others_last, promotes) in [(true, 0, true), (true, 1, false), (false, 0, false)]
+    {
+        let mut bench = bench("one", &[1, 2]);
+        let status = &mut state(&mut bench).status;
+        status.leader = None;
+        status.epoch.node = NodeId(if own_epoch { 1 } else { 2 });
+        let other = bench.report.insert(report(Condition::Whole));
+        other.copies.entry(COPY).or_default().orphan = Some(Position(others_last));
+        assert_eq!(bench.run(12).contains(&Task::Promote), promotes);
+    }
+}

@@ -77,7 +77,7 @@ impl Echoes {
     }
 
     /// Returns the round trip to `peer`, or zero.
-    pub(super) fn trip(&self, peer: NodeId) -> Duration {
+    pub(crate) fn trip(&self, peer: NodeId) -> Duration {
         self.trips.to(peer)
     }
 

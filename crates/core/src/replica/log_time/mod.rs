@@ -16,6 +16,7 @@ use self::timekeeping::Timekeeping;
 use self::wall_clocks::{ClockDifference, median};
 use super::Replica;
 use super::event::{Clock, Effects};
+use crate::parts::RoundTrips;
 use crate::{Batch, Instant, ReplicatedLog, StateMachine, Timestamp};
 
 /// Time before an expiry from which on a leader keeps looking for it. A rest is shorter.
@@ -83,12 +84,17 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Steers log time towards the clocks of the members, and checks for wrong clocks.
     fn compare_clocks(&mut self, Clock { now, wall }: Clock) {
         let voters = self.log.configuration().voters();
+        // The clock in a message that has waited in a queue seems to be behind.
+        let is_delayed = self.is_host_overloaded()
+            || (voters.iter()).any(|id| self.health.echoes.trip(*id) > RoundTrips::LONGEST);
         let time = &mut self.time;
         let due = time.compare.replace(now + Timekeeping::COMPARE_EVERY);
         let shown = time.clocks.shown(now, (self.config.id, wall), &voters);
         let median = median(&shown, voters.len());
         if let Some(median) = median {
             time.start(now, median, shown.len() == voters.len());
+        }
+        if let Some(median) = median.filter(|_| !is_delayed) {
             let log_time = time.log_time.at(now);
             let differences = time.clocks.differences(median, log_time, &shown);
             if !differences.is_empty() {

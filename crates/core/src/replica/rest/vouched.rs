@@ -150,7 +150,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Returns `true` while the host is so late that the log should leave out what can wait.
-    pub(crate) fn is_host_overloaded(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_host_overloaded(&self) -> bool {
         let vouched = &self.rest.vouched;
         vouched.is_in_force
             && vouched

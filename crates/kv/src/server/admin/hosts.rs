@@ -136,13 +136,18 @@ async fn change_members<M: Member>(
         .clone()
         .filter(|it| placement.hosts.contains_key(&it.id))
         .map(add);
+    let is_added_again = early.clone().next().is_some() && !is_inherited;
     let early: Vec<_> = early
         .chain(Some(voters.clone()).filter(|_| after < before))
         .collect();
     if !early.is_empty() && !is_inherited {
         orders.propose(&ClusterOrder::Place(early)).await?;
     }
-    let answer = reconfigure(change.clone()).await?;
+    let answer = match reconfigure(change.clone()).await {
+        // The keepers follow the catalog, and may have been quicker.
+        Err(refusal) if is_added_again => await_members(orders, &next).await.ok_or(refusal)?,
+        answer => answer?,
+    };
     let late = new
         .map(add)
         .chain(Some(voters).filter(|_| after > before.max(placement.voters.into())));
@@ -154,6 +159,22 @@ async fn change_members<M: Member>(
         let _ = orders.propose(&ClusterOrder::Place(late)).await;
     }
     Ok(answer)
+}
+
+/// Waits until the first log has all members of `wanted`, and those that vote there vote.
+async fn await_members<M: Member>(
+    orders: &Orders<'_, M>,
+    wanted: &Configuration,
+) -> Option<Answer> {
+    wait_for(|| async {
+        let status = orders.router.first.member.status().await;
+        let (present, log) = (&status.configuration, &status.node.log);
+        let has = |id| present.contains(id) && (present.votes(id) || !wanted.votes(id));
+        let is_done = wanted.members().iter().all(|member| has(member.id));
+        (is_done && log.configured <= log.committed)
+            .then(|| ordered(Ok(Ordered::Changed(log.configured))))
+    })
+    .await
 }
 
 /// Lets a host leave. Its vote and its shards go to other hosts first.

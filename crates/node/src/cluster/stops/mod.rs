@@ -65,7 +65,7 @@ struct Stop {
     is_running: bool,
 }
 
-/// How far one copy has got.
+/// Progress of one copy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Reach {
     /// Index up to which it is known to have applied all commands.

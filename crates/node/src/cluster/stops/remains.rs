@@ -35,7 +35,7 @@ const SNAPSHOT: &str = "snapshot of a stopped copy";
 /// Time in which a host has to read the files of a copy. Its disk may hang.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How far the copies of a log have got.
+/// Progress of the copies of a log.
 #[derive(Default)]
 pub(super) struct Reaches {
     /// Index up to which any of them has applied all commands.

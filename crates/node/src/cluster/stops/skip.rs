@@ -54,7 +54,7 @@ pub struct SkippedCommand {
     pub reason: String,
 }
 
-/// What the operator was shown, and has chosen.
+/// Commands that the operator was shown, and the choice.
 #[derive(Debug)]
 pub(in crate::cluster) struct Decision {
     log: LogId,

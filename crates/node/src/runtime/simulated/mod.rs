@@ -8,7 +8,7 @@ mod standstill;
 
 pub(crate) use self::checks::{check_copy, check_reply, note_repair};
 pub(super) use self::directory::Directory;
-pub(crate) use self::process::Process;
+pub(crate) use self::process::{DiskSpeed, Process};
 pub use self::record::Failure;
 pub(crate) use self::record::Record;
 pub(crate) use self::standstill::{allow_standstill, pass_standstill, stand_still};

@@ -20,6 +20,17 @@ thread_local! {
     static RUNNING: RefCell<Vec<(Handle, Rc<Process>)>> = const { RefCell::new(Vec::new()) };
 }
 
+/// Time after which a job looks again whether its disk still hangs.
+const HANG_CHECK: Duration = Duration::from_millis(50);
+
+/// Time that a job waits for the disk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DiskSpeed {
+    UpTo(Duration),
+    Exactly(Duration),
+    Hangs,
+}
+
 pub(crate) struct Process {
     pub(crate) id: u64,
     pub(crate) boot: u64,
@@ -29,8 +40,9 @@ pub(crate) struct Process {
     pub(crate) disk: MemDisk,
     /// Size of the segments of its shared journal, unless they have the usual one.
     pub(crate) segment_bytes: Option<u64>,
-    /// Longest time that a job waits for the disk.
-    pub(crate) disk_time: Cell<Duration>,
+    pub(crate) disk_speed: Cell<DiskSpeed>,
+    /// Longest time that each turn of its logs, its keeper and its heartbeats waits.
+    pub(crate) lateness: Cell<Duration>,
     /// Its wall clock at the beginning of the simulation.
     pub(crate) epoch: Cell<Duration>,
     pub(crate) rng: RefCell<Rng>,
@@ -118,17 +130,40 @@ impl Process {
 
     /// Waits for the disk of the current process, if there is one. Returns the time that it took.
     pub(crate) async fn await_disk() -> Duration {
-        let draw = |process: Rc<Self>| {
-            let most = process.disk_time.get().as_millis() as u64;
-            Duration::from_millis(process.random() % (most + 1))
-        };
-        let time = Self::current().map(draw);
+        let time = Self::current().map(|process| match process.disk_speed.get() {
+            DiskSpeed::UpTo(most) => process.draw_up_to(most),
+            DiskSpeed::Exactly(time) => time,
+            DiskSpeed::Hangs => HANG_CHECK,
+        });
         match time {
             None => {}
             Some(Duration::ZERO) => yield_now().await,
             Some(time) => sleep(time).await,
         }
+        while Self::current().is_some_and(|process| process.disk_speed.get() == DiskSpeed::Hangs) {
+            sleep(HANG_CHECK).await;
+        }
         time.unwrap_or_default()
+    }
+
+    /// Changes the speed of the disk.
+    pub(crate) fn set_disk_speed(&self, speed: DiskSpeed) {
+        // An inline commit takes no virtual time, so the next one has to go to the journal's task.
+        if self.disk_speed.replace(speed) != speed {
+            for steps in &*self.journals.borrow() {
+                steps.set_sync_time(HANG_CHECK);
+            }
+        }
+    }
+
+    /// Draws the time for which the next turn waits. `None` unless the process is late.
+    pub(crate) fn draw_lateness(&self) -> Option<Duration> {
+        let most = self.lateness.get();
+        (!most.is_zero()).then(|| self.draw_up_to(most))
+    }
+
+    fn draw_up_to(&self, most: Duration) -> Duration {
+        Duration::from_millis(self.random() % (most.as_millis() as u64 + 1))
     }
 
     /// Starts the task that stands for the thread of a journal.

@@ -140,9 +140,10 @@ fn a_primary_that_learns_of_its_successor_gives_up_its_fence() {
         }
         let is_replaced = |health: &Health| {
             let log = health.log("a").unwrap();
-            log.serves && log.leader > Some(NodeId(3)) && log.live_copies == 2
+            log.leader > Some(NodeId(3)) && log.live_copies == 2
         };
         hosts.until(3, is_replaced).await;
+        hosts.until(1, |health| health.logs[0].serves).await;
         soon(fence.wait_for(Option::is_none)).await.unwrap();
         hosts.stop().await;
     });

@@ -128,6 +128,12 @@ pub(super) const WITH_CATALOG: &[Case] = &[
         scene.host(3).records.remove(&TENANT);
         scene.host(3).local.copies.insert(TENANT, copy);
     }),
+    ("disk_hangs", |scene| {
+        scene.host(3).local.disk_work = Some(1);
+    }),
+    ("overloaded", |scene| {
+        scene.copy(3).is_host_overloaded = true;
+    }),
     ("slow_machine", |scene| {
         scene.copy(3).slow_kind = Some(MACHINE.into());
     }),
@@ -208,6 +214,10 @@ pub(super) const WITH_CATALOG: &[Case] = &[
     }),
     ("single_copies", |scene| {
         scene.order(Order::Copies(TENANT.log, 1));
+    }),
+    ("two_copies", |scene| {
+        scene.order(Order::Copies(TENANT.log, 2));
+        scene.log().hosts.truncate(2);
     }),
     ("few_copies", |scene| scene.log().copies = 4),
     ("crowded_zone", |scene| scene.add_host(4, "west")),

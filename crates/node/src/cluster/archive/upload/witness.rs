@@ -29,7 +29,7 @@ pub(super) struct Witnessed {
     /// The log time of the catalog, which goes by the clocks of several hosts, and when it was
     /// read.
     pub(super) catalog_time: Option<(Instant, Timestamp)>,
-    /// When it was first read.
+    /// Time at which it was first read.
     pub(super) confirmed_at: Option<Instant>,
     pub(super) conflict: Option<String>,
 }
