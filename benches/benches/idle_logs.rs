@@ -2,10 +2,10 @@
 //!
 //! Half of the logs use Raft, and half Multi-Paxos. The directories are made as in the benchmark `logs`.
 
+mod process;
+
 use std::fs;
-use std::io::{BufRead, BufReader, Lines, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -17,6 +17,8 @@ use quorate_node::{Host, HostConfig, LogConfig, Node};
 use quorate_paxos::{Paxos, PaxosConfig};
 use quorate_raft::{Raft, RaftConfig};
 use tokio::task::JoinSet;
+
+use self::process::Process;
 
 /// Time after which tokio has ended the threads that opened the logs.
 const SETTLING: Duration = Duration::from_secs(17);
@@ -56,19 +58,9 @@ async fn host(dir: &str, count: usize, earlier: &[String]) {
     }
 }
 
-struct Process(Child, Lines<BufReader<ChildStdout>>);
-
 impl Process {
-    fn line(&mut self) -> String {
-        self.1.next().and_then(Result::ok).expect("the host runs")
-    }
-
-    fn ask_to_write(&mut self) {
-        writeln!(self.0.stdin.as_mut().expect("it is piped")).expect("the host runs");
-    }
-
     fn entries(&self, folder: &str) -> impl Iterator<Item = fs::DirEntry> {
-        fs::read_dir(format!("/proc/{}/{folder}", self.0.id()))
+        fs::read_dir(format!("/proc/{}/{folder}", self.child.id()))
             .expect("this is Linux")
             .flatten()
     }
@@ -80,7 +72,7 @@ impl Process {
         let sockets = targets
             .filter(|to| to.to_string_lossy().starts_with("socket:"))
             .count();
-        let (memory, disk) = (memory(self.0.id()), disk(&dir.join("logs")));
+        let (memory, disk) = (memory(self.child.id()), disk(&dir.join("logs")));
         let (percent, threads) = (share * 100.0, self.entries("task").count());
         format!(
             "{percent:.1} % of a core, {memory:.0} MiB of memory, {disk:.0} MiB of disk, {threads} threads, {sockets} sockets"
@@ -88,39 +80,24 @@ impl Process {
     }
 }
 
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
-
 fn measure(count: usize) {
     let (dir, mut hosts, mut addresses) = (directory(), Vec::new(), Vec::new());
     let dirs = VOTERS.map(|id| dir.path().join(id.to_string()));
     for dir in &dirs {
-        let mut command = Command::new(std::env::current_exe().expect("it has a path"));
-        command
-            .arg("host")
-            .arg(dir)
-            .arg(count.to_string())
-            .args(&addresses);
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("it starts");
-        let output = BufReader::new(child.stdout.take().expect("it is piped"));
-        let mut host = Process(child, output.lines());
+        let own = [dir.display().to_string(), count.to_string()];
+        let mut host = Process::start(own.iter().chain(&addresses));
         addresses.push(host.line());
         hosts.push(host);
     }
     let write_everywhere = |hosts: &mut [Process]| {
-        hosts.iter_mut().for_each(Process::ask_to_write);
+        for host in &mut *hosts {
+            host.send("");
+        }
         assert!(hosts.iter_mut().all(|host| host.line() == "written"));
     };
     write_everywhere(&mut hosts);
     sleep(SETTLING);
-    let used = |host: &Process| Usage::of(&[host.0.id()], dir.path()).cpu;
+    let used = |host: &Process| Usage::of(&[host.child.id()], dir.path()).cpu;
     let before: Vec<_> = hosts.iter().map(used).collect();
     sleep(MEASURED);
     for ((host, before), dir) in hosts.iter().zip(before).zip(&dirs) {

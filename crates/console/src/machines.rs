@@ -94,7 +94,7 @@ pub(crate) struct Past<'a> {
     pub(crate) moment: Moment,
 }
 
-/// What to show of a state.
+/// Part of a state to show.
 #[derive(Clone, Copy)]
 pub(crate) enum Look<'a> {
     Nothing,

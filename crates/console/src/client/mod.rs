@@ -40,7 +40,7 @@ struct Client<'a> {
     exposed: Arc<Exposed>,
 }
 
-/// What an interrupt has to see to.
+/// Work that an interrupt has to end.
 #[derive(Default)]
 struct Exposed {
     has_begun: AtomicBool,

@@ -31,7 +31,7 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause after a failed `accept`, as when too many files are open.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
 
-/// What all sessions of a host share.
+/// State that all sessions of a host share.
 struct Host {
     cluster: Cluster,
     machines: Machines,

@@ -9,6 +9,7 @@
 //! | `fences.rs` | leaders and their fences |
 //! | `operator.rs` | orders, backups and restores |
 //! | `stopping.rs`, `fragile.rs` | a command that stops its log, and the state machine that fails at it |
+//! | `gray/` | faults that stand, the truth of the health, and an operator who takes its steps |
 //! | `archives.rs`, `store.rs` | the checks of an archive, and its unreliable store |
 
 mod archives;
@@ -26,7 +27,8 @@ use std::time::Instant;
 use std::{fmt, thread};
 
 use clap::Parser;
-use quorate::simulation::{elapsed, run_seed};
+use quorate::simulation::{Simulation, elapsed, run_seed};
+use quorate_runtime_sim::gray;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 
@@ -65,7 +67,14 @@ struct Arguments {
 impl Arguments {
     /// Returns `true` if the seed has passed.
     fn run(&self, seed: u64) -> bool {
-        let run = || run_seed(seed, &mut |world| scene::run(world, self.archive));
+        let mut scene = |world: &mut Simulation| {
+            if seed % 5 == 4 && !self.archive {
+                gray::run(world);
+            } else {
+                scene::run(world, self.archive);
+            }
+        };
+        let mut run = || run_seed(seed, &mut scene);
         match run() {
             Ok(hash) if self.twice && run().ok() != Some(hash) => {
                 println!("FAILED seed {seed} after 0 s: two runs have the same trace: they differ");

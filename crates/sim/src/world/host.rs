@@ -46,6 +46,8 @@ pub(super) struct Host<'a> {
     pub(super) full_until: Moment,
     /// Additional duration of a sync.
     pub(super) slow: Duration,
+    /// `true` while no sync ends.
+    pub(super) is_hung: bool,
     /// Unsynced data that survives the next loss of power.
     pub(super) survival: Survival,
     /// Installed [program](crate::Workload::programs).
@@ -220,6 +222,7 @@ impl World<'_> {
             paused_until: Moment::START,
             full_until: Moment::START,
             slow: Duration::ZERO,
+            is_hung: false,
             survival: Survival::Sectors,
             program: 0,
             repairs: Repairs::new(self.allows_repairs()),

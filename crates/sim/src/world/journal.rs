@@ -69,6 +69,8 @@ pub(super) struct Process {
     synced: Vec<(Option<StreamId>, Mark)>,
     /// `true` while a write or a sync is scheduled.
     is_busy: bool,
+    /// Number of the syncs that have ended.
+    syncs: u64,
     pub(super) reserve: Reserve,
     pub(super) space: Space,
     /// Last times at which the shared journal and the memory were within their bounds.
@@ -226,6 +228,11 @@ impl Process {
             || either!(&self.journal, it => it.room()) != SpareSegment::Ready
     }
 
+    /// Returns the number of the sync that is under way.
+    pub(super) fn pending_sync(&self) -> Option<u64> {
+        self.is_busy.then_some(self.syncs)
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         !self.is_busy && !self.has_work()
     }
@@ -259,6 +266,7 @@ impl World<'_> {
             reclaim: None,
             synced: Vec::new(),
             is_busy: false,
+            syncs: 0,
             reserve,
             space: Process::space_of(reserve, Some(u64::MAX), true),
             bounded: [self.now; 2],
@@ -290,6 +298,10 @@ impl World<'_> {
     pub(super) fn on_journal(&mut self, host: usize, step: JournalStep) -> Step {
         match step {
             JournalStep::Write => self.write(host).map_err(Stop::Journal),
+            JournalStep::Sync if self.hosts[host].is_hung => {
+                self.journal_step(host, 200, JournalStep::Sync);
+                Ok(())
+            }
             JournalStep::Sync => self.sync(host),
             JournalStep::Tend => {
                 self.read_due(host);
@@ -339,6 +351,7 @@ impl World<'_> {
         let process = self.process(host);
         let synced = std::mem::take(&mut process.synced);
         process.is_busy = false;
+        process.syncs += 1;
         if process.has_work() {
             // After a sync, pending deletions have no other cause than a full disk.
             let is_full = process.is_full() || process.reclaim.is_some();

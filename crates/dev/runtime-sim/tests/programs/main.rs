@@ -8,6 +8,7 @@ mod disks;
 mod files;
 mod founders;
 mod full_disks;
+mod gray;
 mod hosts;
 #[path = "../../../../jobs/src"]
 mod jobs {

@@ -31,7 +31,8 @@ impl World<'_> {
         let (stored, (memory, logs)) = (one.disk.used_by("_shared.", ".segment"), one.memory());
         // The slack, the oldest and the newest segment, and the spare one.
         let most = 2 * needed + 5 * SEGMENT_BYTES;
-        let is_hindered = one.full_until.max(one.paused_until) > self.now || !one.slow.is_zero();
+        let is_hindered =
+            one.full_until.max(one.paused_until) > self.now || !one.slow.is_zero() || one.is_hung;
         let holds = [
             // Only its own log can replace a damaged record, and only with a quorum.
             stored <= most || one.is_journal_damaged,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{Catalog, ChangeState, CopyId, HostState, Log, LogId, Order, Task};
+use quorate_cluster::{Catalog, Cause, ChangeState, CopyId, HostState, Log, LogId, Order, Task};
 use quorate_core::{Change, Committed, NodeId, Position, RoleKind};
 use quorate_host::HistoryId;
 
@@ -449,15 +449,13 @@ impl World<'_> {
             } else {
                 "a move was undone"
             });
-            let blames_writes =
-                matches!(&change.state, ChangeState::Undone(why) if why.contains("clients write"));
             let holds = is_done
                 || !self.cluster().script.is_patient
-                || (blames_writes && self.outruns_fetches(CopyId::new(id, log.birth)));
+                || self.outruns_fetches(CopyId::new(id, log.birth));
             ensure(holds, "a slow move is not given up (G9)", || {
                 format!("{change:?}")
             })?;
-            if blames_writes && self.cluster().script.is_patient {
+            if !is_done && self.cluster().script.is_patient {
                 // The move cannot end at this speed, so the operator follows its advice.
                 self.cluster_mut().slow = Duration::ZERO;
                 self.cluster_mut().script.is_patient = false;
@@ -501,9 +499,14 @@ impl World<'_> {
         let is_known = cluster
             .script
             .is_calm_since(self.now, Duration::from_secs(2));
-        let holds = !(is_known && change.why.ends_with("is dead") && old.any(is_early));
+        let is_dead = |host: &NodeId| change.why == Cause::Dead(*host).what();
+        let holds = !(is_known && old.any(|host| is_dead(host) && is_early(host)));
         ensure(holds, "a host is not replaced before its time (G8)", what)?;
-        let grows = change.why == "it has 1 of 3 copies" && !log.is_restoring;
+        let sole_copy = Cause::FewCopies {
+            present: 1,
+            wanted: 3,
+        };
+        let grows = change.why == sole_copy.what() && !log.is_restoring;
         ensure(!grows || change.hosts.len() == 3, GROWTH, what)?;
         let holds = was_recent(facts.had_quorum);
         ensure(holds, "a log without a quorum is not touched (G3)", what)?;

@@ -16,6 +16,7 @@ use super::switches::Switches;
 use crate::Moment;
 use crate::checker::{Verdict, fingerprint};
 use crate::world::engine::Input;
+use crate::world::journal::Process;
 use crate::world::programs::SWITCH;
 use crate::world::{At, Event, World, id, index};
 
@@ -232,6 +233,7 @@ impl World<'_> {
             }
             None => driver.local.catalog = None,
         }
+        driver.local.disk_work = one.process.as_ref().and_then(Process::pending_sync);
         let clock = one.clock.read(now);
         let short = self
             .rng

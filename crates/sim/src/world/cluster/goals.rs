@@ -1,31 +1,13 @@
 //! Goals of a cluster, judged by the logs themselves and not by what hosts report.
 
-use quorate_cluster::{CopyId, HostState, Log, LogId};
+use quorate_cluster::{Cause, CopyId, HostState, Log, LogId};
 use quorate_core::{Configuration, NodeId, RoleKind};
 
-use super::probe::{view_says, views_of};
+use super::advice::Obstacle;
+use super::probe::view_says;
 use super::readers;
 use super::restores::Restores;
 use crate::world::{At, World, id, index};
-
-/// Words of the view for a log that cannot elect or commit.
-pub(super) const NO_QUORUM: &[&str] = &[
-    "live copies, and has",
-    "it has no leader",
-    "it has no primary",
-    "has no quorum",
-    "too few copies store",
-];
-/// Words of the view for a log that lacks hosts.
-const FEW_HOSTS: &[&str] = &[
-    "add one",
-    "add or start one",
-    "add a host",
-    "hosts that are heard",
-    "cannot take a copy",
-];
-/// Words of the view for the brake.
-const BRAKE: &str = "none is replaced";
 
 fn has_copy(log: &Log, host: NodeId) -> bool {
     log.hosts.contains(&host) || log.readers.contains(&host)
@@ -94,53 +76,14 @@ impl World<'_> {
         let cluster = self.cluster();
         let is_dead = |host: &NodeId| cluster.places[index(*host)].is_dead;
         let copy = cluster.logs[log].copy;
-        let waits_for = |host: &NodeId, heir: &NodeId| {
+        let is_held = |host: &NodeId| {
             let driver = self.hosts[self.places[index(*host)]].driver.as_ref();
-            let why = driver.and_then(|driver| driver.keeper.held_for(copy));
-            why.is_some_and(|why| why.contains(&format!("waits for host {heir},")))
+            driver.is_some_and(|driver| driver.keeper.held_for(copy).is_some())
         };
-        cluster.truth.log_of(copy).is_some_and(|entry| {
-            let mut dead = entry.heirs.iter().filter(|heir| is_dead(heir));
-            dead.any(|heir| entry.hosts.iter().any(|host| waits_for(host, heir)))
-        })
-    }
-
-    /// Checks that the view gives the simulator's own reason for each goal that is excused and missed.
-    pub(super) fn check_excuses(&self) -> Result<(), String> {
-        let is_off = |host: &NodeId| self.cluster().places[index(*host)].is_off;
-        let is_named = match views_of(self, CopyId::CATALOG).next() {
-            Some(_) => view_says(self, CopyId::CATALOG, NO_QUORUM),
-            // The latest catalog has died with its hosts. The others can only say that it is down.
-            None => self.healths().all(|(_, health)| !health.catalog.serves),
-        };
-        if self.is_stranded(0) && is_named {
-            return Ok(());
-        }
-        for (id, log) in self.cluster().truth.all_logs() {
-            let Err(missed) = self.check_log(id, log) else {
-                continue;
-            };
-            let mut reasons = Vec::from_iter(self.is_stuck().then_some(BRAKE));
-            if self.lacks_hosts(log) || log.wanted_hosts.iter().any(is_off) {
-                reasons.extend(FEW_HOSTS);
-            }
-            if self
-                .index_of(id, log)
-                .is_some_and(|log| self.is_stranded(log))
-            {
-                reasons.extend(NO_QUORUM);
-            }
-            // A catalog that a dead host keeps at version 1 cannot give a restore up.
-            if log.restorer().as_ref().is_some_and(is_off) {
-                reasons.push("has its backup, and is silent");
-            }
-            if !view_says(self, CopyId::new(id, log.birth), &reasons) {
-                return Err(format!(
-                    "log {id} {missed}, and the view gives none of the reasons {reasons:?}"
-                ));
-            }
-        }
-        Ok(())
+        cluster
+            .truth
+            .log_of(copy)
+            .is_some_and(|entry| entry.heirs.iter().any(is_dead) && entry.hosts.iter().any(is_held))
     }
 
     /// Returns `true` if a restore lacks the hosts for a majority of its copies, or for replacing a
@@ -153,13 +96,16 @@ impl World<'_> {
             .all_logs()
             .any(|(_, other)| other.replaces == Some(id))
         {
-            return view_says(self, copy, &["hear no quorum of the catalog"])
-                && view_says(self, CopyId::CATALOG, NO_QUORUM);
+            return view_says(self, copy, |finding| {
+                finding.cause == Cause::ReplacementCutOff
+            }) && self.view_names(CopyId::CATALOG, Obstacle::NoQuorum);
         }
         let lacks_hosts = 2 * self.usable().len() <= log.copies.into();
         log.is_restoring
-            && ((lacks_hosts && view_says(self, copy, FEW_HOSTS))
-                || view_says(self, copy, &["may still take writes"]))
+            && ((lacks_hosts && self.view_names(copy, Obstacle::FewHosts))
+                || view_says(self, copy, |finding| {
+                    matches!(finding.cause, Cause::RestoreUnconfirmed(_))
+                }))
     }
 
     /// Returns `true` if a host knows that a log is being replaced, and has to hold its copy because
@@ -188,7 +134,7 @@ impl World<'_> {
         logs.any(|(_, log)| log.is_restoring && log.history.is_some())
     }
 
-    fn lacks_hosts(&self, log: &Log) -> bool {
+    pub(super) fn lacks_hosts(&self, log: &Log) -> bool {
         let usable = self.usable();
         usable.len() < log.copies.into()
             || !readers::suffice(&self.cluster().truth, log, usable.clone(), &usable)
@@ -213,7 +159,9 @@ impl World<'_> {
         slow.filter(|it| Some(**it) == preferred).count() > 1
             && leader.is_some()
             && leader != preferred
-            && view_says(self, self.cluster().logs[log].copy, &["should lead"])
+            && view_says(self, self.cluster().logs[log].copy, |finding| {
+                matches!(finding.cause, Cause::OtherLeader { .. })
+            })
     }
 
     /// Returns `true` if the catalog has lost its quorum, or the brake may hold.
@@ -325,7 +273,7 @@ impl World<'_> {
         better.map_or(Ok(()), |host| Err(format!("lacks the zone of host {host}")))
     }
 
-    fn check_log(&self, id: LogId, log: &Log) -> Result<(), String> {
+    pub(super) fn check_log(&self, id: LogId, log: &Log) -> Result<(), String> {
         let index = self.index_of(id, log).filter(|_| log.history.is_some());
         let index = index.ok_or("is not founded")?;
         let is_placed =

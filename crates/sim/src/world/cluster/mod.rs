@@ -18,11 +18,13 @@
 //! | `probe.rs` | the comparison of the view with real writes |
 //! | `checks.rs`, `goals.rs` | the invariants, and the goals as the simulator sees them |
 
+mod advice;
 mod checks;
 mod copies;
 mod delays;
 mod driver;
 mod goals;
+mod gray;
 mod machines;
 mod operations;
 mod operator;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_cluster::{CopyId, LogHealth, LogId};
+use quorate_cluster::{CopyId, Finding, LogHealth, LogId};
 use quorate_core::{NodeId, RequestError, WriteAck};
 
 use super::driver::{Awaited, TIMEOUT};
@@ -25,8 +25,13 @@ pub(super) struct Probe {
     served: BTreeSet<usize>,
     /// Logs on which the view and the writes have agreed.
     agreed: BTreeSet<usize>,
-    /// Logs that must take writes, because the stop of one of their voters was approved.
-    pub(super) promised: BTreeSet<usize>,
+    pub(super) promised: Option<Promise>,
+}
+
+/// Logs that must take writes, and the invariant that says so.
+pub(super) struct Promise {
+    pub(super) invariant: &'static str,
+    pub(super) logs: BTreeSet<usize>,
 }
 
 impl Probe {
@@ -119,9 +124,12 @@ impl Probe {
             format!("host {host} says of log {id}: serves {serves}, leader {leader:?}, {unmet:?}")
         };
         let mut views = views_of(world, facts.copy);
-        if !serves && cluster.probe.promised.contains(&log) {
+        if let Some(promise) = &cluster.probe.promised
+            && !serves
+            && promise.logs.contains(&log)
+        {
             let what = views.next().map(says).unwrap_or_default();
-            return Err(Violation::new("an approved stop stops no log (G12)", what));
+            return Err(Violation::new(promise.invariant, what));
         }
         match views.find(|(_, health)| health.serves != serves) {
             Some(wrong) => Err(Violation::new(
@@ -158,12 +166,12 @@ pub(super) fn views_of<'a>(
     })
 }
 
-/// Returns `true` if there are such hosts, and each names one of these `reasons` for a goal that a log misses.
-pub(super) fn view_says(world: &World<'_>, copy: CopyId, reasons: &[&str]) -> bool {
+/// Returns `true` if there are such hosts, and each has such a finding for a goal that a log misses.
+pub(super) fn view_says(world: &World<'_>, copy: CopyId, fits: impl Fn(&Finding) -> bool) -> bool {
     let mut views = views_of(world, copy).peekable();
     views.peek().is_some()
         && views.all(|(_, health)| {
-            let mut unmet = health.unmet.iter();
-            unmet.any(|unmet| reasons.iter().any(|reason| unmet.why.contains(reason)))
+            let mut findings = health.findings.iter();
+            findings.any(|finding| finding.goal.is_some() && fits(finding))
         })
 }

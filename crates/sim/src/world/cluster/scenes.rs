@@ -72,6 +72,9 @@ impl World<'_> {
             Scene::Growth => return self.growth(joins),
         };
         cues.extend(cues.first().map(|_| Cue::Settle));
+        if self.plan.seed.is_multiple_of(2) && !self.cluster().overlap.is_on {
+            cues.extend([Cue::GrayScene, Cue::Settle]);
+        }
         cues
     }
 

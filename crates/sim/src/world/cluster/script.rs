@@ -6,11 +6,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{ChangeState, CopyId, HostState, Log, LogId, Order};
+use quorate_cluster::{
+    Cause, ChangeState, CopyId, Finding, HostState, Log, LogId, Order, Step, Trouble,
+};
 use quorate_core::{Epoch, NodeId};
 
+use super::advice::Obstacle;
 use super::driver::Awaited;
-use super::goals::NO_QUORUM;
+use super::gray::Gray;
 use super::machines::MachineFault;
 use super::operator::some_of;
 use super::overlap::{Act, try_order};
@@ -94,6 +97,9 @@ pub(super) enum Cue {
     /// A log commits an entry.
     Touch(usize),
     Stall(Stall),
+    /// Draws the cues of a gray failure.
+    GrayScene,
+    Gray(Gray),
     PlannedStop(PlannedStop),
     Act(Act),
 }
@@ -141,6 +147,8 @@ pub(super) struct Script {
     pub(super) is_watching_drop: bool,
     /// Number of copies that were ordered since the scene began.
     pub(super) moves: usize,
+    /// Next steps that the operator has taken with an order.
+    pub(super) orders: Vec<Step>,
 }
 
 impl Script {
@@ -162,7 +170,9 @@ impl Script {
     fn note_calm(&mut self, cue: &Cue, now: Moment) {
         match cue {
             Cue::Cut(cut) => self.calm_since = cut.is_none().then_some(now),
-            Cue::Fill(_, is_full) => self.calm_since = (!is_full).then_some(now),
+            Cue::Fill(_, is_on) | Cue::Gray(Gray::HangDisk(_, is_on)) => {
+                self.calm_since = (!is_on).then_some(now);
+            }
             Cue::Order(_)
             | Cue::Unhealthy
             | Cue::Stall(Stall::Begin(_, _, MachineFault::Slow(_))) => {}
@@ -314,6 +324,13 @@ impl World<'_> {
                     return Ok(Err(why));
                 }
             }
+            Cue::GrayScene => {
+                let mut rng = self.rng.fork();
+                self.script().is_frozen = false;
+                self.script().is_patient = false;
+                self.add_cues(Gray::draw(self, &mut rng));
+            }
+            Cue::Gray(gray) => gray.take(self)?,
             Cue::PlannedStop(stop) => return stop.take(self),
             Cue::Act(act) => return act.take(self),
         }
@@ -355,17 +372,14 @@ impl World<'_> {
     /// Gives a host an empty disk if it has only an older catalog, and its health advises that.
     fn rescue(&mut self, host: NodeId) -> Result<(), String> {
         if self[self.place(index(host), 0)].facts.is_unchecked {
-            let own = self
-                .healths()
-                .find(|(id, _)| *id == host)
-                .map(|(_, health)| health.to_string());
-            let steps =
-                ["a new", "an empty"].map(|kind| format!("give host {host} {kind} directory"));
-            if own.is_some_and(|health| {
-                !steps
-                    .iter()
-                    .any(|step| health.to_lowercase().contains(step))
-            }) {
+            let own = self.healths().find(|(id, _)| *id == host);
+            let advises_it = |finding: &Finding| {
+                let is_own =
+                    |step| matches!(step, Step::NewDirectory { host: one, .. } if one == host);
+                finding.steps().into_iter().any(is_own)
+                    || matches!(finding.cause, Cause::Copy(one, Trouble::Failed(_)) if one == host)
+            };
+            if own.is_some_and(|(_, health)| !health.findings.iter().any(advises_it)) {
                 return Err(format!("host {host} does not ask for an empty directory"));
             }
             self.trace.mark("an older copy of the catalog waited");
@@ -395,18 +409,25 @@ impl World<'_> {
             && is_able
             && self.cluster().truth.members().any(|(host, _)| {
                 let driver = self.hosts[self.places[index(host)]].driver.as_ref();
-                driver.is_some_and(|driver| driver.keeper.view().to_string().contains("crash loop"))
+                let is_loop = |finding: &Finding| finding.trouble() == Some(&Trouble::CrashLoop);
+                driver.is_some_and(|driver| driver.keeper.view().findings.iter().any(is_loop))
             });
         let met = met.filter(|_| !names_crash_loop);
         let was_still = met.is_some_and(|(_, since)| since.after(STILL.0) <= now);
         let met = met.filter(|it| it.0 == state && goals.is_ok());
         if was_still && !is_able {
-            if let Err(why) = self.check_excuses() {
+            if let Err(why) = self.check_advice() {
                 self.script().met = met;
                 return Ok(Err(why));
             }
             self.trace.mark("a cluster needed an operator");
             self.end_scene();
+            if !self.script().is_between_acts()
+                && let Some(step) = self.next_step()?
+            {
+                self.trace.mark("an operator took a next step");
+                self.add_cues(vec![step, wait(1), Cue::Settle]);
+            }
             return Ok(Ok(()));
         } else if was_still && met.is_none() && self.plan.heals.after(UNNOTICED + STILL.0) <= now {
             let what = format!("{goals:?} at {state:?}");
@@ -449,7 +470,7 @@ impl World<'_> {
     fn check_drained(&mut self, host: NodeId, ends: Option<[NodeId; 2]>) -> Result<(), String> {
         // A sole voter has given a vote to a host that it seemed to reach. Each quorum needs both.
         if ends.is_some_and(|ends| ends.iter().all(|end| self.catalog_needs(host, *end)))
-            && view_says(self, CopyId::CATALOG, NO_QUORUM)
+            && self.view_names(CopyId::CATALOG, Obstacle::NoQuorum)
         {
             self.network.end(CUT);
         }
@@ -491,7 +512,9 @@ impl World<'_> {
         // A move is an entry of the catalog.
         if self.catalog_needs(host, host)
             && self.exhausted(host).any(|it| it == CopyId::CATALOG)
-            && view_says(self, CopyId::CATALOG, &["no room"])
+            && view_says(self, CopyId::CATALOG, |finding| {
+                finding.host() == Some(host)
+            })
         {
             return Ok(());
         }

@@ -4,6 +4,7 @@ use quorate_core::{Instant, NodeId, Rng};
 
 use super::machines::MachineFault;
 use super::operator::some_of;
+use super::probe::Promise;
 use super::script::{Cue, Taken, wait};
 use super::stalls::Stall;
 use crate::checker::Violation;
@@ -87,8 +88,10 @@ impl PlannedStop {
                 }
                 Some(Ok(())) => {
                     world.trace.mark("a stop was approved");
-                    world.cluster_mut().probe.promised =
-                        votes(world, host).map(|(log, _)| log).collect();
+                    world.cluster_mut().probe.promised = Some(Promise {
+                        invariant: "an approved stop stops no log (G12)",
+                        logs: votes(world, host).map(|(log, _)| log).collect(),
+                    });
                     world.driver(place).keeper.stop();
                     vec![Cue::PlannedStop(Self::Stop { host, is_well })]
                 }

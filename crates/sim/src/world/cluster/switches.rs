@@ -311,7 +311,11 @@ impl Switches {
                 .is_some_and(|generation| {
                     generation.leader == world.id_of(at) && generation.epoch == state.status.epoch
                 });
-        policy.unwrap_or(&facts.policy).write_ack == WriteAck::Quorum || is_first_primary
+        // A transfer gave it the whole log before it stored that epoch.
+        let was_taking_over = state.status.epoch.node == world.id_of(at);
+        policy.unwrap_or(&facts.policy).write_ack == WriteAck::Quorum
+            || is_first_primary
+            || was_taking_over
     }
 }
 
