@@ -15,7 +15,7 @@ use super::calls::Presence;
 use super::connection::Remote;
 use super::hosts::{Distance, Hosts, REFRESH_EVERY};
 use super::messages::{Answer, Call, Found, Lookup, Request, Target};
-use crate::host::overload::{Arrivals, CallLimit, Stage};
+use crate::host::overload::{Admitted, Arrivals, Stage};
 use crate::log::retries::{Access, NO_ANSWER, PAUSE, lock};
 use crate::runtime::background::spawn_steady;
 use crate::runtime::clock::deadline_after;
@@ -223,20 +223,9 @@ impl Route {
         if self.is_gone() {
             return Err(RequestError::Stopped);
         }
-        let own = self.all.local().and_then(|host| host.local.as_ref());
-        let limit = own.and_then(|host| host.call_limit().filter(|_| call.is_new_work()));
-        let admit = |limit| CallLimit::admit(limit, Stage::Sending, &self.arrivals);
-        let _admitted = limit.map(admit).transpose()?;
+        let _admitted = self.admit(call)?;
         let began = Instant::now();
-        let (host, is_stale) = {
-            let stops = lock(&self.stops);
-            let host = stops.list.get(place).map(|stop| Arc::clone(&stop.host));
-            (host, stops.stale_at <= began)
-        };
-        if is_stale {
-            self.begin_lookup();
-        }
-        let host = host.ok_or(NO_ANSWER)?;
+        let host = self.host_for_call(place, began).ok_or(NO_ANSWER)?;
         let mut attempt = Attempt {
             route: self,
             host: &host,
@@ -250,6 +239,27 @@ impl Route {
             matches!(error.kind(), Unavailable | Unknown | Stopped | DiskFull)
         }));
         answer
+    }
+
+    /// Lets the host in this process refuse a call, if it is overloaded.
+    fn admit(&self, call: Call) -> Result<Option<Admitted<'_>>, RequestError> {
+        let own = self.all.local().and_then(|host| host.local.as_ref());
+        let limit = own.and_then(|host| host.call_limit().filter(|_| call.is_new_work()));
+        let admitted = limit.map(|limit| limit.admit(Stage::Sending, &self.arrivals));
+        admitted.transpose()
+    }
+
+    /// Returns the host at a place, and begins a lookup if one is due.
+    fn host_for_call(self: &Arc<Self>, place: usize, now: Instant) -> Option<Arc<Remote>> {
+        let (host, is_stale) = {
+            let stops = lock(&self.stops);
+            let host = stops.list.get(place).map(|stop| Arc::clone(&stop.host));
+            (host, stops.stale_at <= now)
+        };
+        if is_stale {
+            self.begin_lookup();
+        }
+        host
     }
 
     fn begin_lookup(self: &Arc<Self>) {
