@@ -1,7 +1,9 @@
 //! Tests of clusters that the fixed seeds do not draw.
 
+use std::time::Duration;
+
 use quorate_sim::protocols::{AnyProtocol, CLUSTER};
-use quorate_sim::{ClusterFault, ExtendedPlan, ExtraFaultKind, Options};
+use quorate_sim::{ClusterFault, ExtendedPlan, ExtraFaultKind, Fault, Moment, Options, Planned};
 
 use crate::assert_reaches;
 
@@ -64,7 +66,12 @@ fn a_dead_host_is_replaced_after_the_brake_has_ended_by_itself() {
 #[test]
 #[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_restore_ends_although_its_release_has_long_waited_for_a_quorum() {
-    let plan = CLUSTER.draw(80_005_441, &Options::default());
+    let mut plan = CLUSTER.draw(12, &Options::default());
+    // The trace of this seed proposes a release just before this time.
+    let (at, lasts) = (Moment(12_907_000_000), Duration::from_secs(14));
+    let fault = Fault::Cut(std::array::from_fn(|_| u16::MAX));
+    plan.plan.faults.push(Planned { at, lasts, fault });
+    plan.plan.heals = Moment(at.0 + lasts.as_nanos() as u64);
     assert_reaches(&CLUSTER, &plan, "a release waited long for a quorum");
 }
 
