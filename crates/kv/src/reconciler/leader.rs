@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use quorate_cluster::CopyId;
-use quorate_core::{Durability, Epoch, Instant, NodeId, Position, ReadLevel};
+use quorate_core::{Epoch, Instant, NodeId, Position, ReadLevel};
 
 use super::{LogState, Logs, TICK, Why, answering, check_room, command, copy, failed, order};
 use crate::catalog::{Catalog, Change, ClusterCatalog, Order, Shard, ShardId, State};
@@ -103,11 +103,7 @@ impl<H: Logs> Work<'_, H> {
         if !(leads || (votes && host.now().since(since) >= GRANT_WITHIN)) {
             return Ok(false);
         }
-        // A freeze needs a grant, so a store that loses nothing has had neither.
-        let policy = shard.policy;
-        let loses_nothing = policy.keeps_acknowledged() && policy.durability == Durability::Fsync;
-        let may_have_lost = own.is_filling() && !loses_nothing;
-        if may_have_lost && !may_begin(&*present_catalog(host).await?, id, generation) {
+        if own.is_filling() && !may_begin(&*present_catalog(host).await?, id, generation) {
             return Ok(false);
         }
         let next = if own.generation < generation {
