@@ -21,7 +21,7 @@ pub struct CommandLine {
     pub line: String,
     /// Host on whose machine it has to run. `None` if any will do.
     pub host: Option<NodeId>,
-    /// What has to be done first, such as "once host 1 is stopped".
+    /// Condition that has to hold first, such as "once host 1 is stopped".
     pub when: Option<String>,
 }
 
