@@ -87,6 +87,9 @@ pub struct LogState {
     /// Value of the program that all hosts get in their health. The server says where to split.
     #[doc(hidden)]
     pub hint: Option<u32>,
+    /// `true` while the program refuses clients, because it has to read the catalog first.
+    #[doc(hidden)]
+    pub awaits_catalog: bool,
     /// Last log index that it has applied. Default: the commit index.
     pub applied: Position,
     /// Version of its state machine that is in force. Default: 1.
@@ -112,6 +115,7 @@ impl LogState {
             is_exhausted: false,
             peers: Vec::new(),
             hint: None,
+            awaits_catalog: false,
             applied: status.committed,
             version: 1,
             mode: None,
@@ -134,6 +138,7 @@ impl LogState {
             is_exhausted: copy.is_exhausted,
             peers: Vec::new(),
             hint: None,
+            awaits_catalog: false,
             applied: copy.applied,
             version: copy.version,
             mode: None,

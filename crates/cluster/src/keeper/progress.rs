@@ -243,7 +243,7 @@ impl Keeper {
                 None => Pace::CatchingUp,
             },
             stores: !state.is_returning && !state.hangs() && state.fetch.is_none() && !lacks_disk,
-            serves: works,
+            serves: works && !state.awaits_catalog,
             applies: works && (tracker.up_to_date_at.is_some() || state.is_exhausted),
             lead,
             voters: self.voters_to_report(id, state),

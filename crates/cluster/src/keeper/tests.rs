@@ -612,6 +612,25 @@ fn a_copy_is_live_once_it_has_applied_a_recent_commit_index_of_its_leader() {
 }
 
 #[test]
+fn a_log_does_not_serve_while_the_program_of_its_only_copy_awaits_the_catalog() {
+    let mut bench = Bench::new(Some(running(HISTORY, &[1], 0)), |_| ());
+    for awaits_catalog in [false, true, false] {
+        let copy = bench.local.copies.get_mut(&COPY).expect("it is there");
+        let state = copy.log.as_mut().expect("it runs");
+        (state.status.role, state.status.leader) = (RoleKind::Leader, Some(NodeId(1)));
+        state.awaits_catalog = awaits_catalog;
+        bench.run(2);
+        let log = &bench.keeper.view().logs[0];
+        let mut causes = log.findings.iter().map(|finding| &finding.cause);
+        assert_eq!(log.serves, !awaits_catalog);
+        assert_eq!(
+            causes.any(|cause| *cause == crate::Cause::AwaitsCatalog),
+            awaits_catalog
+        );
+    }
+}
+
+#[test]
 fn a_backup_is_not_promoted_by_the_policy_of_an_earlier_generation() {
     for (generation, tasks) in [(0, vec![Task::Promote]), (1, Vec::new())] {
         let mut copy = running(HISTORY, &[1, 2], 0);

@@ -265,8 +265,10 @@ impl Case<'_> {
         // The leader gives up no working copy while a silent one stays.
         let costs_a_copy = wanted.iter().filter(|host| is_heard(host)).count()
             < log.hosts.iter().filter(|host| is_heard(host)).count();
+        // A move that was undone may have taken its vote, which a silent host cannot get back.
+        let votes = |host: &NodeId| self.view.voters(self.copy, log)[0].contains(host);
         let is_fit = |host: &NodeId| {
-            let may_stay = is_heard(host) || !costs_a_copy;
+            let may_stay = is_heard(host) || (!costs_a_copy && votes(host));
             (log.hosts.contains(host) && may_stay) || self.view.can_take(*host, log)
         };
         match wanted.iter().find(|host| !is_fit(host)) {

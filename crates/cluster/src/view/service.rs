@@ -30,7 +30,7 @@ impl View<'_> {
     /// Returns the voters of a log, and during a joint change also the former ones. A write needs
     /// enough of each list. Around a move, only the copies know them: the leader, or else the voter
     /// with the latest configuration.
-    pub(super) fn voters(&self, copy: CopyId, log: &Log) -> Vec<Vec<NodeId>> {
+    pub(crate) fn voters(&self, copy: CopyId, log: &Log) -> Vec<Vec<NodeId>> {
         let witness = match self.lead(copy, log) {
             Some((leader, _)) => self.heard.copy(leader, copy),
             None => log

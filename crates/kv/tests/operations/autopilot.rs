@@ -270,6 +270,21 @@ fn default_copies_grow_to_three_after_a_restore_and_block_no_drain() {
 
 #[test]
 #[ignore = "long: `cargo xtask long-tests` runs it"]
+fn a_rebalance_gives_nothing_to_a_host_that_has_just_died() {
+    let mut hosts = Cluster::start(&[]);
+    hosts.order("QUORATE DATABASE 1 CREATE raft SHARDS 4");
+    hosts.run(4, &["--join", &hosts.peers(&[1, 2, 3])]);
+    hosts.order(&format!("QUORATE ADD 4 {}", hosts.peer(4)));
+    fill(hosts.host(1), 1);
+    hosts.settles(4, |all| all.len() == 5);
+    hosts.kill(4);
+    hosts.order("QUORATE REBALANCE");
+    let changes = rows(hosts.host(1), "CHANGES");
+    assert_eq!(held_by(&changes, 4), 0, "{changes:?}");
+}
+
+#[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
 fn nothing_moves_unasked_until_the_autopilot_is_on() {
     let mut hosts = Cluster::start(&["--replace-after-ms", "1000"]);
     hosts.order("QUORATE DATABASE 1 CREATE raft SHARDS 4");

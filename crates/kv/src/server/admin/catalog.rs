@@ -343,6 +343,9 @@ impl Basis {
         orders: &Orders<'_, M>,
         evens: bool,
     ) -> Result<Answer, Answer> {
+        if evens {
+            orders.await_silence(&self.up).await;
+        }
         let planned =
             orders.with_keeper(&self.up, move |keeper, known| moves(known, keeper, evens));
         for order in planned.await? {

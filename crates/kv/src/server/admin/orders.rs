@@ -125,4 +125,18 @@ impl<'a, M: Member> Orders<'a, M> {
             || Answer::Error("TRYAGAIN this host does not follow the present catalog yet".into());
         seen.await.ok_or_else(late)
     }
+
+    /// Waits until the keeper hears no host but those that are `up`. It takes seconds to miss one
+    /// that has died, and would plan with it meanwhile. Behind a cut link, a host stays heard.
+    pub(super) async fn await_silence(&self, up: &[NodeId]) {
+        let silence = wait_for(|| {
+            let up = up.to_vec();
+            let seen = self.router.keeping.ask(move |keeper, _| {
+                let mut hosts = keeper.catalog().members().map(|(id, _)| id);
+                hosts.all(|id| up.contains(&id) || !keeper.hears(id))
+            });
+            async { seen.await?.then_some(()) }
+        });
+        let _ = tokio::time::timeout(KEEPERS_WAIT / 2, silence).await;
+    }
 }

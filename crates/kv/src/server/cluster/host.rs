@@ -39,6 +39,8 @@ use crate::store::{Observer, Slots};
 
 /// Time between two looks at something that nobody announces.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// Time after which a shard that the catalog has given slots, but that lacks their grant, counts as down.
+const GRANT_PATIENCE: Duration = Duration::from_secs(2);
 /// Time after which a keeper that could not start is started again.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// Time for which a host that was removed goes on, so that the operator gets the answer.
@@ -406,6 +408,11 @@ impl Program for Shards {
         state.snapshot_bytes = lock(&log.sample).bytes;
         state.copy.bytes = state.snapshot_bytes;
         state.hint = lock(&log.sample).split.map(Split::to_hint);
+        let map = self.host.router.map();
+        let mut sample = lock(&log.sample);
+        let waits = sample.is_filling && map.catalog.serving().any(|(id, _)| id == log.route.id);
+        sample.ungranted_since = waits.then(|| sample.ungranted_since.unwrap_or_else(Instant::now));
+        state.awaits_catalog = sample.ungranted_since.map(|it| it.elapsed()) > Some(GRANT_PATIENCE);
         if log.route.id == ShardId::FIRST && state.status.last == Position::ZERO {
             // It has met its cluster, and is no member yet.
             state.history = None;
@@ -473,6 +480,7 @@ async fn keep_sample(node: &Node<KvStore>, sample: &Mutex<Sample>) -> Infallible
             let mut sample = lock(sample);
             let since = sample.frozen.map_or_else(Instant::now, |it| it.1);
             sample.frozen = (!own.frozen.is_empty()).then_some((own.frozen, since));
+            sample.is_filling = own.is_filling();
             (sample.bytes, seen) = (whole.0 * slots / whole.1, applied);
         }
         sleep(LOOK_EVERY).await;

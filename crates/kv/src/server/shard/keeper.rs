@@ -73,6 +73,10 @@ pub(crate) struct Sample {
     pub(crate) split: Option<Split>,
     /// Slots that are frozen, and since when.
     pub(crate) frozen: Option<(Slots, Instant)>,
+    /// `true` while the store lacks its first grant of slots.
+    pub(crate) is_filling: bool,
+    /// Time since which it lacks that although the catalog has given it slots.
+    pub(crate) ungranted_since: Option<Instant>,
 }
 
 impl<M> Keeping<M> {
