@@ -37,7 +37,7 @@ Commands:
   wine        Run the tests of journal and node as Windows programs under Wine; arguments select others
   tidy        Check the repository's own shape
   loom        Run loom's exhaustive checks of quorate-handoff
-  counts      Count the instructions and allocations of a commit, and fail if they have grown
+  counts      Count the work of a commit and of many logs, and fail if it has grown
   semver      Check that the libraries still offer all that the last release did
   sim         Run replicated logs in the simulator, seed by seed, or one seed again: `cargo xtask sim --help`
   explore     Walk through every order in which few things can happen: `cargo xtask explore --help`
@@ -52,7 +52,8 @@ const DEMO_HELP: &str = include_str!("demo_help.txt");
 /// optimisation, they would overload a small machine.
 const LIBRARY_DEMO: &str = "run --release --package quorate --features metrics --example";
 const UNDO_DEMO: &str = "run --profile quick --package quorate --features archive --example undo";
-const COUNTS: &str = "bench --package quorate-benches --features counts --bench counts";
+const COUNTS: &str = "bench --package quorate-benches --features counts --bench counts \
+    --bench log_counts --no-fail-fast";
 
 const OPTIONS: &str = "\nOptions:\n  -h, --help  Print help";
 

@@ -178,9 +178,13 @@ impl State {
 
     /// Frees the files without a name. All names must be durable.
     fn release(&mut self) {
-        for (number, inode) in self.inodes.iter_mut().enumerate() {
+        let mut is_named = vec![false; self.inodes.len()];
+        for number in self.names.values() {
+            is_named[*number] = true;
+        }
+        for (inode, is_named) in self.inodes.iter_mut().zip(is_named) {
             let is_free = inode.cached.is_empty() && inode.changes.is_empty();
-            if !is_free && !self.names.values().any(|named| *named == number) {
+            if !is_free && !is_named {
                 *inode = Inode::default();
             }
         }

@@ -152,6 +152,8 @@ impl Io for LogIo {
             let sent = (connection, &frame);
             self.heartbeats.on_sent((to, kind), message.now, sent);
         }
+        #[cfg(feature = "simulation")]
+        crate::runtime::simulated::Record::count(|record| &record.messages);
         self.frames.push((to, connection, frame));
     }
 

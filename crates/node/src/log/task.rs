@@ -81,6 +81,8 @@ impl<S: StateMachine> Task<S> {
                 self.queues.clients.close();
                 self.engine.stop(self.machines.can_keep());
             }
+            #[cfg(feature = "simulation")]
+            crate::runtime::simulated::Record::count(|record| &record.turns);
             let turned = self
                 .engine
                 .turn(&mut self.queues, &mut self.outputs, &mut self.publisher);

@@ -105,6 +105,16 @@ impl Simulation {
         Some(self.machine(id).0.cluster()?.last_health())
     }
 
+    /// Gives the hosts that are added from now on segments and snapshots of the sizes that users get.
+    pub fn use_usual_sizes(&mut self) {
+        self.record.has_usual_sizes.set(true);
+    }
+
+    /// Returns the number of the turns of all logs so far, and of the messages between their members.
+    pub fn turns_and_messages(&self) -> (u64, u64) {
+        (self.record.turns.get(), self.record.messages.get())
+    }
+
     /// Sets the time that each packet takes between two machines.
     pub fn set_latency(&mut self, one: u64, other: u64, time: Duration) {
         self.note(one, &format!("is {time:?} away from {}", name(other)));

@@ -82,7 +82,7 @@ impl Machine {
             fingerprint: 0,
             dir: world.dir.join(name(id)),
             disk: MemDisk::new(),
-            segment_bytes: Some(SEGMENT_BYTES),
+            segment_bytes: (!world.record.has_usual_sizes.get()).then_some(SEGMENT_BYTES),
             usual_disk_time: Duration::from_millis([0, 1, 5][rng.below(3) as usize]),
             epoch: rng.duration(EPOCH, EPOCH + SKEW),
             next,

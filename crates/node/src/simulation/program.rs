@@ -135,7 +135,9 @@ impl SimulatedHost {
             .listen_on(Ipv4Addr::UNSPECIFIED.into())
             .cluster_name("simulation");
         let mut config = configure(config);
-        config.host.node.replica.snapshot_every_bytes = 2048 << self.random(4);
+        if !self.0.process.record.has_usual_sizes.get() {
+            config.host.node.replica.snapshot_every_bytes = 2048 << self.random(4);
+        }
         let cluster = Cluster::start(config).await?;
         self.0.cluster.replace(Some(cluster.clone()));
         spawn_local(Rc::clone(&self.0).await_end(cluster.clone()));

@@ -35,6 +35,11 @@ pub(crate) struct Record {
     events: RefCell<Vec<String>>,
     /// The first failure. Later ones mostly follow from it.
     failure: RefCell<Option<String>>,
+    /// Number of the turns of all logs, and of the messages between their members.
+    pub(crate) turns: Cell<u64>,
+    pub(crate) messages: Cell<u64>,
+    /// `true` if segments and snapshots have the sizes that users get. Small ones reach more cases.
+    pub(crate) has_usual_sizes: Cell<bool>,
     pub(crate) repairs: RefCell<Vec<String>>,
     pub(super) replies: RefCell<Replies>,
 }
@@ -51,6 +56,13 @@ impl Record {
         CURRENT
             .try_with(|current| current.borrow().upgrade())
             .ok()?
+    }
+
+    /// Adds one to a counter of the run on this thread, if there is one.
+    pub(crate) fn count(counter: fn(&Self) -> &Cell<u64>) {
+        if let Some(this) = Self::current() {
+            counter(&this).update(|count| count + 1);
+        }
     }
 
     pub(crate) fn now(&self) -> Duration {
