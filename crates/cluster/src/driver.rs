@@ -31,6 +31,9 @@ pub struct Local {
     /// for as long as the disk finishes nothing.
     #[doc(hidden)]
     pub disk_work: Option<u64>,
+    /// Copies whose states may differ from those of the last turn. `None` for all.
+    #[doc(hidden)]
+    pub changed: Option<Vec<CopyId>>,
 }
 
 /// Copy of a log on one host.

@@ -23,8 +23,42 @@ pub(crate) struct Heard {
     /// Time from which on this host has listened without a break.
     began: Instant,
     hosts: BTreeMap<NodeId, Entry>,
-    /// `true` if something has changed on which the view depends.
-    has_news: bool,
+    news: News,
+}
+
+/// Changes in what is heard.
+#[derive(Debug, Default)]
+pub(crate) struct News {
+    /// `true` if they may concern any log.
+    pub(crate) of_hosts: bool,
+    /// Copies whose reports differ, on any host.
+    pub(crate) copies: BTreeSet<CopyId>,
+    /// Copies whose leaders tell another commit index. No view depends on that.
+    pub(crate) progressed: Vec<CopyId>,
+}
+
+impl News {
+    /// Adds the differences between two reports of a host. Returns `true` if they are not equal.
+    fn compare(&mut self, former: &Report, report: &Report) -> bool {
+        let is_like = former.has_host_facts_of(report)
+            && former.copies.keys().eq(report.copies.keys())
+            // It has the troubles of its host.
+            && former.copies.get(&CopyId::CATALOG) == report.copies.get(&CopyId::CATALOG);
+        if !is_like {
+            self.of_hosts = true;
+            return true;
+        }
+        let mut differs = false;
+        for ((id, copy), former) in report.copies.iter().zip(former.copies.values()) {
+            if copy != former {
+                self.copies.insert(*id);
+                differs = true;
+            } else if copy.commit_index() != former.commit_index() {
+                self.progressed.push(*id);
+            }
+        }
+        differs
+    }
 }
 
 #[derive(Debug)]
@@ -67,7 +101,11 @@ impl Heard {
             now,
             began: now,
             hosts: BTreeMap::new(),
-            has_news: true,
+            news: News {
+                of_hosts: true,
+                copies: BTreeSet::new(),
+                progressed: Vec::new(),
+            },
         }
     }
 
@@ -82,14 +120,14 @@ impl Heard {
         let members = self.reports().filter(|report| report.cluster.is_some());
         let members: Vec<_> = members.map(|report| report.id).collect();
         for (id, entry) in &mut self.hosts {
-            self.has_news |= entry.is_heard(before) != entry.is_heard(now);
-            let cuts = entry.cut_hosts(before).count();
+            self.news.of_hosts |= entry.is_heard(before) != entry.is_heard(now);
+            let cuts: Vec<_> = entry.cut_hosts(before).collect();
             let missed = members.iter().filter(|host| {
                 *host != id && !entry.report.hears.contains(host) && members.contains(id)
             });
             let since = |host| entry.misses.get(host).map_or(now, |at| self.began.max(*at));
             entry.misses = missed.map(|host| (*host, since(host))).collect();
-            self.has_news |= cuts != entry.cut_hosts(now).count();
+            self.news.of_hosts |= !entry.cut_hosts(now).eq(cuts);
             if entry.is_heard(now) {
                 let time = now.since(before.max(self.began));
                 entry.downtime.pass(time, &entry.report, entry.is_deaf(now));
@@ -132,7 +170,7 @@ impl Heard {
                 .downtime
                 .on_return(&entry.report, absence, has_crashed);
         }
-        self.has_news |= !entry.is_heard(self.now);
+        self.news.of_hosts |= !entry.is_heard(self.now);
         entry.at = now;
         entry.direct_at = is_direct.then_some(now).or(entry.direct_at);
         if has_restarted {
@@ -142,17 +180,22 @@ impl Heard {
         } else if number <= entry.number {
             return;
         }
-        if entry.report != report {
-            self.has_news = true;
+        if !Arc::ptr_eq(&entry.report, &report) && self.news.compare(&entry.report, &report) {
             entry.downtime.on_news(&report);
         }
         entry.number = number;
         entry.report = report;
     }
 
-    /// Returns `true` if a report has changed, or a host has fallen silent, since the last call.
-    pub(crate) fn take_news(&mut self) -> bool {
-        std::mem::take(&mut self.has_news)
+    /// Returns what has changed since the last call.
+    pub(crate) fn take_news(&mut self) -> News {
+        std::mem::take(&mut self.news)
+    }
+
+    /// Returns the copies that have lately been stalled or silent, on any host that is heard.
+    pub(crate) fn troubled_copies(&self) -> impl Iterator<Item = CopyId> {
+        let heard = self.hosts.values().filter(|entry| entry.is_heard(self.now));
+        heard.flat_map(|entry| entry.downtime.copies())
     }
 
     /// Returns the report of a host that is not silent.

@@ -11,6 +11,9 @@ use crate::catalog::{CopyId, HostRecord, LogId};
 use crate::settings::{ArchiveSettings, Timing};
 use crate::view::{Archived, Troubles};
 
+/// First byte of a [`Message::Report`].
+const REPORT: u8 = 0;
+
 /// Message of a keeper. New variants go to the end, and bytes behind one are left to later versions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Message {
@@ -122,6 +125,43 @@ impl Report {
 
     pub(crate) fn is_stopping(&self) -> bool {
         self.phase() != Phase::Running
+    }
+
+    /// Returns `true` if two reports are equal apart from their copies.
+    pub(crate) fn has_host_facts_of(&self, other: &Self) -> bool {
+        self.host_facts() == other.host_facts()
+    }
+
+    fn host_facts(&self) -> impl PartialEq + use<'_> {
+        let Self {
+            id,
+            run,
+            record,
+            cluster_name,
+            cluster,
+            founders,
+            serial,
+            obeys,
+            is_confirmed,
+            hears,
+            waiting,
+            is_full,
+            kinds,
+            copies: _,
+            details,
+        } = self;
+        (
+            (id, run, record, cluster_name, cluster, founders, kinds),
+            (
+                serial,
+                obeys,
+                is_confirmed,
+                hears,
+                waiting,
+                is_full,
+                details,
+            ),
+        )
     }
 }
 
@@ -292,6 +332,20 @@ impl CopyReport {
         self.progress.as_ref()?.lead.as_ref()
     }
 
+    pub(crate) fn commit_index(&self) -> Option<Position> {
+        Some(self.lead()?.committed?.0)
+    }
+
+    /// Returns `true` if the parts that always compare as equal are so.
+    pub(crate) fn has_figures_of(&self, other: &Self) -> bool {
+        let figures = |copy: &Self| {
+            let Notes { usage, archive, .. } = &copy.notes;
+            let rate = usage.commands_per_second;
+            (copy.commit_index(), usage.bytes, rate, archive.0)
+        };
+        figures(self) == figures(other)
+    }
+
     pub(crate) fn stores(&self) -> bool {
         self.does(|progress| progress.stores)
     }
@@ -399,6 +453,16 @@ impl Message {
             }
         }
         bytes.into()
+    }
+
+    /// Returns the number of an encoded [`Self::Report`], and all bytes behind that.
+    pub(crate) fn split_report(bytes: &[u8]) -> Option<(u64, &[u8])> {
+        postcard::take_from_bytes(bytes.strip_prefix(&[REPORT])?).ok()
+    }
+
+    /// Reverses [`Self::split_report`].
+    pub(crate) fn join_report(number: u64, body: &[u8]) -> Bytes {
+        [&append(&number, vec![REPORT]), body].concat().into()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {

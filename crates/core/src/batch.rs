@@ -249,6 +249,11 @@ impl Batch {
         matches!(self.whole.kind, BatchKind::Noop)
     }
 
+    /// Returns `true` if it has commands or calls of sessions.
+    pub(crate) fn is_of_clients(&self) -> bool {
+        matches!(self.whole.kind, BatchKind::Commands | BatchKind::Session)
+    }
+
     /// Returns the bytes of all commands in this slice.
     pub fn bytes(&self) -> u64 {
         let (start, end) = self.span();

@@ -83,6 +83,9 @@ pub struct SenderInfo {
     /// Its relation to the receiver, if its host vouches for it.
     #[doc(hidden)]
     pub relation: Option<Relation>,
+    /// `true` if it follows, has no reader, and lets its leader delay the news of a commit.
+    #[doc(hidden)]
+    pub can_wait: bool,
 }
 
 /// Relation of a member to the receiver of its message. It lasts while the member's host is heard.
@@ -134,6 +137,7 @@ const VOTER_MEMORY_FULL: u8 = 35;
 const FETCHED: [u8; 2] = [36, 37];
 const GENERATION: u8 = 38;
 const RELATION: u8 = 39;
+const CAN_WAIT: u8 = 40;
 
 impl SenderInfo {
     /// Appends the facts to `bytes`; nothing if there are none.
@@ -179,6 +183,7 @@ impl SenderInfo {
             (self.generation > 0).then_some(self.generation.into()),
         );
         put(RELATION, self.relation.map(|relation| relation as u64));
+        put(CAN_WAIT, self.can_wait.then_some(1));
         for (tags, digest) in [(STATE, self.state), (AGREED, self.agreed)] {
             if let Some(StateDigest {
                 at,
@@ -202,7 +207,7 @@ impl SenderInfo {
         }
         let mut parts = Parts::default();
         fields::read(bytes, |tag, value| {
-            if tag > RELATION {
+            if tag > CAN_WAIT {
                 return Some(false);
             }
             self.set(tag, fields::number(value)?, &mut parts)?;
@@ -262,6 +267,7 @@ impl SenderInfo {
             VOTER_MEMORY_FULL => self.voter_memory_full = holds,
             GENERATION => self.generation = number.try_into().ok()?,
             RELATION => self.relation = Relation::of(number),
+            CAN_WAIT => self.can_wait = holds,
             _ if among(&STATE) => parts.state[part(&STATE)] = Some(number),
             _ if among(&AGREED) => parts.agreed[part(&AGREED)] = Some(number),
             _ if among(&STORED_IN) => parts.stored_in[part(&STORED_IN)] = Some(number),
@@ -333,6 +339,7 @@ mod tests {
             fetched: Some((5, 256)),
             generation: 3,
             relation: Some(Relation::Follows),
+            can_wait: true,
         }
     }
 
@@ -374,7 +381,7 @@ mod tests {
             &[32, 1, 1, 33, 1, 1],
             &[34, 0, 35, 1, 1],
             &[36, 1, 5, 37, 2, 0, 1],
-            &[38, 1, 3, 39, 1, 2],
+            &[38, 1, 3, 39, 1, 2, 40, 1, 1],
             &[12, 1, 9, 13, 1, 1, 14, 2, 1, 2],
             &[15, 1, 8, 16, 1, 2, 17, 0],
         ];

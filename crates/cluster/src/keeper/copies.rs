@@ -19,6 +19,7 @@ use quorate_core::{Epoch, Instant, NodeId, Position};
 
 use super::leader::Duty;
 use super::progress::{Tracker, Unchanged};
+use super::round::{Glance, Round};
 use super::{Keeper, LINGER, TICK};
 use crate::catalog::{Catalog, CopyId, Log, Order};
 use crate::driver::{CopyState, Local, LogState, Opening, Task};
@@ -38,6 +39,10 @@ const FOUNDING_USUAL: Duration = Duration::from_secs(3);
 pub(super) struct Kept {
     /// `true` while it has a task.
     pub(super) is_busy: bool,
+    /// `true` if its last turn has done anything for it, or waits for something.
+    pub(super) has_work: bool,
+    /// Its state, while it is settled.
+    pub(super) settled: Option<Glance>,
     pub(super) last_task: Option<(Instant, Task)>,
     /// `true` if it was opened to found the log.
     founds: bool,
@@ -109,16 +114,20 @@ enum SoleVoter {
 
 impl Keeper {
     /// Opens the copies that the catalog gives this host, and deletes the others.
-    pub(super) fn keep_copies(&mut self, local: &Local) {
+    pub(super) fn keep_copies(&mut self, round: &Round, local: &Local) {
         let (catalog, own, now) = (Arc::clone(&self.catalog), self.id(), self.now());
         let is_wanted = |id| {
             catalog
                 .log_of(id)
                 .is_some_and(|log| catalog.is_on(log, own))
         };
-        (self.copies)
-            .retain(|id, it| it.is_busy || local.copies.contains_key(id) || is_wanted(*id));
-        for (id, copy) in &local.copies {
+        for id in &round.copies {
+            let Some(copy) = local.copies.get(id) else {
+                if !is_wanted(*id) && self.copies.get(id).is_some_and(|kept| !kept.is_busy) {
+                    self.copies.remove(id);
+                }
+                continue;
+            };
             let kept = self.copies.entry(*id).or_default();
             let state = copy.log.as_ref().filter(|_| copy.is_open);
             // A copy that fails at each opening is open for a moment each time.
@@ -140,14 +149,20 @@ impl Keeper {
                 self.retire(*id, copy);
             }
         }
-        let unborn = self.copies.iter().filter(|(_, it)| !it.progress.serves);
-        self.foundings = self.count_foundings(unborn.map(|(id, _)| *id), local);
+        let is_unborn = |id: &CopyId| self.copies.get(id).is_some_and(|it| !it.progress.serves);
+        self.foundings =
+            self.count_foundings(round.copies.iter().copied().filter(is_unborn), local);
         // All hosts take the logs in this order, so they found the same ones at about the same time.
-        for (id, log) in catalog.all_logs().filter(|(_, it)| catalog.is_on(it, own)) {
-            self.keep(CopyId::new(id, log.birth), log, local);
+        for &id in &round.copies {
+            if let Some(log) = catalog.log_of(id).filter(|log| catalog.is_on(log, own)) {
+                let was_busy = std::mem::take(&mut self.is_busy);
+                self.keep(id, log, local);
+                self.copies.entry(id).or_default().has_work |= self.is_busy;
+                self.is_busy |= was_busy;
+            }
         }
         self.hold_replaced_logs();
-        self.prepare_seals(local);
+        self.prepare_seals(round, local);
     }
 
     /// Returns the number of these copies that are founding their logs.

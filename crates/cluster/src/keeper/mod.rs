@@ -2,6 +2,7 @@
 //!
 //! | file | decides |
 //! |---|---|
+//! | `round.rs` | which copies a turn looks at |
 //! | `joining.rs` | who founds the cluster, and who may join it |
 //! | `refusals.rs` | which hosts belong to another cluster |
 //! | `copies.rs` | which copies are opened, serve, and are deleted |
@@ -14,11 +15,13 @@
 //! | `sealing.rs` | how a copy gets into the next generation of its log |
 //! | `stopping.rs` | the steps of a planned stop |
 //! | `reports.rs` | what this host tells the others |
+//! | `judgement.rs` | which logs the view judges anew |
 
 mod copies;
 mod disk;
 mod follower;
 mod joining;
+mod judgement;
 mod leader;
 mod members;
 mod new_logs;
@@ -26,13 +29,14 @@ mod notes;
 mod progress;
 mod refusals;
 mod reports;
+mod round;
 mod sealing;
 mod stopping;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::parts::list_limit;
@@ -41,33 +45,33 @@ use quorate_core::{Clock, Configuration, Instant, NodeId, Position, Timestamp};
 use self::copies::Kept;
 use self::disk::DiskWatch;
 use self::joining::Joining;
+use self::judgement::Judgement;
 pub(crate) use self::notes::Meter;
 pub(crate) use self::progress::Tracker;
 use self::refusals::Refusals;
-use self::reports::Sent;
+use self::reports::{Received, Sent};
+use self::round::Rounds;
 use crate::catalog::{Catalog, CopyId, HostRecord, LogId, Order};
 use crate::driver::{Action, Local, LogState, Task};
 use crate::heard::Heard;
 use crate::planner::{Forecast, Planner};
 use crate::report::Phase;
 use crate::settings::Settings;
-use crate::view::{Health, View};
+use crate::view::{Former, Health, View};
 
 /// Longest time between two turns while there is work, and while there is none.
 const TICK: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(250));
 /// Time between two turns with [`Settings::is_for_tests`].
 const TEST_TICK: Duration = Duration::from_millis(15);
-/// Number of copies beyond which an idle host takes only the turns that its reports need, because
-/// each turn looks at all copies. Two of them still fit into the time after which a link counts as cut.
+/// Number of copies beyond which a host without work takes only the turns that its reports need,
+/// because each looks at all copies that have had a write. Two of them still fit into the time after
+/// which a link counts as cut.
 const MANY_COPIES: usize = 256;
 /// Time within which all running hosts are heard: they dial at least once a second.
 const LISTENING: Duration = Duration::from_secs(5);
 /// Time for which a host stays in a log that it no longer serves, so that requests under way get
 /// their answers.
 const LINGER: Duration = Duration::from_secs(1);
-/// Longest time for which the view is kept although there are no news, while goals are not met, and
-/// while all are. Some reasons change with time alone.
-const VIEW_AGE_MAX: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
 /// Largest number of orders in one entry. Further ones come up again in a later turn.
 const ORDERS_MAX: usize = 64;
 
@@ -116,16 +120,15 @@ pub struct Keeper {
     due: BTreeSet<u32>,
     planner: Option<Planner>,
     sent: Sent,
+    received: Received,
     orders: Vec<Order>,
     actions: Vec<Action>,
     is_busy: bool,
     phase: Phase,
     /// Time at which a planned stop ends in any case.
     stop_deadline: Instant,
-    /// View with the time at which it was computed, if somebody has asked since the last news.
-    view: OnceLock<(Arc<Health>, Instant)>,
-    /// View before those news.
-    former_view: Arc<Health>,
+    rounds: Rounds,
+    judgement: Judgement,
 }
 
 /// Actions on the catalog that are under way.
@@ -176,13 +179,14 @@ impl Keeper {
             due: BTreeSet::new(),
             planner: None,
             sent: Sent::new(run),
+            received: Received::new(),
             orders: Vec::new(),
             actions: Vec::new(),
             is_busy: true,
             phase: Phase::Running,
             stop_deadline: now,
-            view: OnceLock::new(),
-            former_view: Arc::default(),
+            rounds: Rounds::default(),
+            judgement: Judgement::default(),
         }
     }
 
@@ -203,13 +207,17 @@ impl Keeper {
         self.is_informed |= self.is_confirmed() || (self.has_listened() && self.obeys() >= latest);
         self.due = self.catalog.due().map(|it| it.0).collect();
         self.pass_leads(local);
-        self.keep_copies(local);
-        self.note_new_logs();
+        let round = self.begin_round(local);
+        self.keep_copies(&round, local);
+        if round.is_full {
+            self.note_new_logs();
+        }
         self.copy_count = self.copies.len();
-        self.judge_copies(local);
-        self.report(local);
-        self.follow_faults();
-        self.expire_view();
+        self.judge_copies(&round, local);
+        self.report(&round, local);
+        self.follow_faults(&round);
+        self.end_round(&round, local);
+        self.judgement.expire(clock.now);
         if let Some(own) = own {
             if !self.catalog.is_inherited {
                 self.admit();
@@ -365,10 +373,7 @@ impl Keeper {
             .heard
             .last_reports()
             .filter_map(|report| report.copies.get(&CopyId::new(id, log.birth)));
-        let told = copies.flat_map(|copy| {
-            let committed = copy.lead().and_then(|lead| Some(lead.committed?.0));
-            [committed, copy.orphan, Some(copy.votes_at)]
-        });
+        let told = copies.flat_map(|copy| [copy.commit_index(), copy.orphan, Some(copy.votes_at)]);
         told.flatten().fold(log.settled, Position::max)
     }
 
@@ -390,42 +395,22 @@ impl Keeper {
     /// the same `Arc` while it is equal.
     #[doc(hidden)]
     pub fn view(&self) -> Arc<Health> {
-        let (view, _) = self.view.get_or_init(|| {
-            let health = self.health();
-            if health == *self.former_view {
-                return (Arc::clone(&self.former_view), self.now());
-            }
-            (Arc::new(health), self.now())
-        });
-        Arc::clone(view)
-    }
-
-    fn expire_view(&mut self) {
-        let is_old = self.view.get().is_some_and(|(view, at)| {
-            let age_max = if view.is_ok() {
-                VIEW_AGE_MAX.1
-            } else {
-                VIEW_AGE_MAX.0
-            };
-            self.now().since(*at) >= age_max
-        });
-        // The own report has the serial number of the catalog, so a new catalog is news, too.
-        if (self.heard.take_news() || is_old)
-            && let Some((view, _)) = self.view.take()
-        {
-            self.former_view = view;
-        }
+        (self.judgement).view(self.now(), |former| self.judge_cluster(former))
     }
 
     /// Returns the health of the cluster, as of the last turn.
     pub fn health(&self) -> Health {
+        self.judge_cluster(None)
+    }
+
+    fn judge_cluster(&self, former: Option<Former<'_>>) -> Health {
         let mut view = self.look();
         view.is_empty_host = self.cluster.is_none();
         view.waits_for = self.joining.waits_for.as_ref();
         let outsiders = self.joining.outsiders.values();
         let addresses = outsiders.map(|(_, report)| (report.id, report.record.address.as_str()));
         view.outsiders = addresses.collect();
-        Health::of(&view)
+        Health::since(&view, former)
     }
 
     const fn id(&self) -> NodeId {
@@ -488,7 +473,8 @@ impl Keeper {
             return;
         }
         let mut planner = planner.unwrap_or_else(|| Planner::new(now, epoch));
-        if self.is_confirmed_since(planner.began()) {
+        let was_busy = std::mem::take(&mut self.is_busy);
+        if self.is_confirmed_since(planner.began()) && !(planner.rests() && own.is_steady()) {
             let (catalog, voters) = (&self.catalog, own.configuration.voters());
             let mut view = View::new(
                 catalog,
@@ -508,9 +494,32 @@ impl Keeper {
                 self.heard.forgive();
             }
             self.is_busy |= self.catalog.open_changes().next().is_some();
+            if voters != own.configuration.voters() {
+                planner.wake();
+            }
             self.keep_members(own, &voters);
         }
+        if self.is_busy {
+            planner.wake();
+        }
+        self.is_busy |= was_busy;
         self.planner = Some(planner);
+    }
+
+    /// Checks that a planner which rests would order nothing.
+    fn check_planner(&mut self) -> Result<(), String> {
+        let Some(mut planner) = self.planner.take_if(|planner| planner.rests()) else {
+            return Ok(());
+        };
+        let (mut view, mut orders) = (self.look(), Vec::new());
+        (view.since, view.braked_at) = (planner.began(), planner.braked_at());
+        planner.plan_now(&view, &self.configuration, self.wall, &mut orders);
+        let has_other_voters = view.next_voters() != self.configuration.voters();
+        self.planner = Some(planner);
+        if orders.is_empty() && !has_other_voters {
+            return Ok(());
+        }
+        Err(format!("the planner has work: {orders:?}"))
     }
 
     /// Reads the catalog if that is needed, and proposes the orders of this turn.
@@ -550,6 +559,7 @@ impl Keeper {
         let now = self.now();
         let kept = self.copies.entry(copy).or_default();
         self.is_busy = true;
+        kept.has_work = true;
         if kept.is_busy || kept.has_just_tried(now, &task) {
             return;
         }

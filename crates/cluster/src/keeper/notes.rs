@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_core::{Instant, Position};
 
 use super::Keeper;
+use super::round::Round;
 use crate::catalog::{CopyId, LogId};
 use crate::driver::{CopyState, LogState};
 use crate::report::{CopyReport, Notes, Pace, Progress, Report, Usage};
@@ -89,6 +90,12 @@ impl Noted {
         self.has_applied |= progress.applies;
     }
 
+    /// Returns `true` if its rate is zero, and stays so while it has `applied` no more than this.
+    pub(super) fn is_at_rest(&self, applied: Position) -> bool {
+        let meter = &self.meter;
+        meter.per_second == 0 && meter.began.is_some_and(|(_, before)| before == applied)
+    }
+
     /// Adds that the disk hangs. Only a halt is more urgent.
     pub(super) fn blame_disk(&mut self) {
         let place = usize::from(self.halt.is_some());
@@ -98,10 +105,12 @@ impl Noted {
 
 impl Keeper {
     /// Notes since when each copy has a fault, and whether the other copies have confirmed it.
-    pub(super) fn follow_faults(&mut self) {
+    pub(super) fn follow_faults(&mut self, round: &Round) {
         let (own, now) = (self.id(), self.now());
-        for (id, kept) in &mut self.copies {
-            let noted = &mut kept.noted;
+        for id in &round.copies {
+            let Some(noted) = self.copies.get_mut(id).map(|kept| &mut kept.noted) else {
+                continue;
+            };
             let fault = self.heard.copy(own, *id).and_then(CopyReport::fault);
             let blame = fault.and_then(|fault| {
                 Some(

@@ -11,6 +11,8 @@ use quorate_core::{Instant, NodeId, Position, WriteAck};
 use quorate_host::engine::Unsaved;
 
 use super::Keeper;
+use super::copies::Kept;
+use super::round::Round;
 use crate::catalog::CopyId;
 use crate::driver::{CopyState, Local, LogState};
 use crate::report::{CommitIndex, Lead, Pace, Progress, Stall};
@@ -76,6 +78,19 @@ impl Tracker {
         let leader = status.leader.map(|_| Leader::Committed(status.committed));
         self.follow(now, &copy, leader.unwrap_or(Leader::Missing));
         self.is_live
+    }
+
+    /// Returns `true` if the copy is up to date, and no clock runs for it.
+    pub(super) fn is_at_rest(&self, now: Instant) -> bool {
+        let clocks = [&self.applying, &self.committing, &self.sealed];
+        self.up_to_date_at == Some(now)
+            && self.receiving.0.is_none()
+            && clocks.iter().all(|clock| clock.0.is_none())
+    }
+
+    /// Notes that a copy which was at rest has been so until this time.
+    pub(super) const fn stay_up_to_date(&mut self, until: Instant) {
+        self.up_to_date_at = Some(until);
     }
 
     /// Returns the commit index of a leader, unless that may still be too low: after a start, a
@@ -155,43 +170,46 @@ fn failure_of(state: &LogState) -> Option<&'static str> {
 }
 
 impl Keeper {
-    /// Judges the progress of all copies of this host, for its next report.
-    pub(super) fn judge_copies(&mut self, local: &Local) {
+    /// Judges the progress of the copies of a round, for the next report.
+    pub(super) fn judge_copies(&mut self, round: &Round, local: &Local) {
         let mut copies = std::mem::take(&mut self.copies);
-        for (id, kept) in &mut copies {
-            let copy = local.copies.get(id).filter(|copy| copy.is_open);
-            let Some((copy, state)) = copy.and_then(|copy| Some((copy, copy.log.as_ref()?))) else {
-                kept.tracker = Tracker::default();
-                kept.progress = Progress::default();
-                let is_stuck = |copy: &CopyState| copy.opening_stuck_for >= STALL;
-                if local.copies.get(id).is_some_and(is_stuck) {
-                    kept.progress.pace = Pace::Stalled(Stall::Hangs);
-                } else if self.waits_for_disk(*id) {
-                    kept.progress.pace = Pace::Stalled(Stall::Failure(DISK_HANGS.to_owned()));
-                }
+        for id in &round.copies {
+            let (Some(kept), copy) = (copies.get_mut(id), local.copies.get(id)) else {
                 continue;
             };
-            kept.progress = self.judge(*id, copy, state, &mut kept.tracker);
-            // A founder takes part in commits even if its host never learns that the log was born.
-            let is_founder = state.history.is_some()
-                && self
-                    .catalog
-                    .log_of(*id)
-                    .is_some_and(|log| log.history.is_none());
-            let is_admitted =
-                kept.is_whole || is_founder || (kept.is_of_history && copy.problem().is_some());
-            kept.progress.stores &= is_admitted;
-            kept.progress.lead.take_if(|_| !is_admitted);
-            kept.progress.serves &= kept.serves || (*id == CopyId::CATALOG && kept.is_whole);
-        }
-        for (id, kept) in &mut copies {
-            kept.noted
-                .follow(self.now(), local.copies.get(id), &kept.progress);
+            self.judge_copy(*id, copy, kept);
+            kept.noted.follow(self.now(), copy, &kept.progress);
             if self.waits_for_disk(*id) {
                 kept.noted.blame_disk();
             }
         }
         self.copies = copies;
+    }
+
+    fn judge_copy(&self, id: CopyId, copy: Option<&CopyState>, kept: &mut Kept) {
+        let open = copy.filter(|copy| copy.is_open);
+        let Some((copy, state)) = open.and_then(|copy| Some((copy, copy.log.as_ref()?))) else {
+            kept.tracker = Tracker::default();
+            kept.progress = Progress::default();
+            if copy.is_some_and(|copy| copy.opening_stuck_for >= STALL) {
+                kept.progress.pace = Pace::Stalled(Stall::Hangs);
+            } else if self.waits_for_disk(id) {
+                kept.progress.pace = Pace::Stalled(Stall::Failure(DISK_HANGS.to_owned()));
+            }
+            return;
+        };
+        kept.progress = self.judge(id, copy, state, &mut kept.tracker);
+        // A founder takes part in commits even if its host never learns that the log was born.
+        let is_founder = state.history.is_some()
+            && self
+                .catalog
+                .log_of(id)
+                .is_some_and(|log| log.history.is_none());
+        let is_admitted =
+            kept.is_whole || is_founder || (kept.is_of_history && copy.problem().is_some());
+        kept.progress.stores &= is_admitted;
+        kept.progress.lead.take_if(|_| !is_admitted);
+        kept.progress.serves &= kept.serves || (id == CopyId::CATALOG && kept.is_whole);
     }
 
     fn judge(

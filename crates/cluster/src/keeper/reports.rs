@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_core::{Instant, NodeId, Position, Protocol, TypedStateMachine};
 
 use super::Keeper;
 use super::copies::Kept;
+use super::round::Round;
 use crate::catalog::{Catalog, CopyId, HostState};
 use crate::driver::{Action, CopyState, Local};
 use crate::report::{Condition, CopyReport, Details, Message, Report};
@@ -23,16 +25,25 @@ pub(super) struct Sent {
     run: u64,
     /// Number of the last report that was made. Not all are sent.
     number: u64,
+    /// That report.
+    made: Option<Arc<Report>>,
     last: Option<(Instant, Arc<Report>)>,
+    /// Bytes of that one.
+    encoded: Bytes,
     addresses: BTreeMap<NodeId, String>,
 }
+
+/// Last report of each member, with its bytes behind the number. An idle host repeats them.
+pub(super) type Received = BTreeMap<NodeId, (Vec<u8>, Arc<Report>)>;
 
 impl Sent {
     pub(super) const fn new(run: u64) -> Self {
         Self {
             run,
             number: 0,
+            made: None,
             last: None,
+            encoded: Bytes::new(),
             addresses: BTreeMap::new(),
         }
     }
@@ -41,7 +52,8 @@ impl Sent {
 impl Keeper {
     /// Takes a message from the keeper of another host. The next turn returns what follows from it.
     pub fn receive(&mut self, now: Instant, from: NodeId, message: &[u8]) {
-        match Message::decode(message).filter(|message| !self.refuses(now, from, message)) {
+        let message = self.decode(from, message);
+        match message.filter(|message| !self.refuses(now, from, message)) {
             Some(Message::Report(number, theirs)) if theirs.id == from => {
                 if self.on_report(now, number, &theirs, true) {
                     self.relay(number, theirs);
@@ -62,6 +74,21 @@ impl Keeper {
             }
             Some(Message::Report(..) | Message::Refusal(_)) | None => {}
         }
+    }
+
+    fn decode(&mut self, from: NodeId, bytes: &[u8]) -> Option<Message> {
+        let is_member = self.catalog.hosts.contains_key(&from);
+        let Some((number, body)) = Message::split_report(bytes).filter(|_| is_member) else {
+            return Message::decode(bytes);
+        };
+        if let Some((_, report)) = self.received.get(&from).filter(|known| known.0 == body) {
+            return Some(Message::Report(number, Arc::clone(report)));
+        }
+        let message = Message::decode(bytes)?;
+        if let Message::Report(_, report) = &message {
+            (self.received).insert(from, (body.to_vec(), Arc::clone(report)));
+        }
+        Some(message)
     }
 
     /// Returns `true` if the report is that of a host of this cluster.
@@ -115,8 +142,9 @@ impl Keeper {
     }
 
     /// Makes the report of this turn, and sends it if that is due.
-    pub(super) fn report(&mut self, local: &Local) {
-        let (now, own) = (self.now(), Arc::new(self.own_report(local)));
+    pub(super) fn report(&mut self, round: &Round, local: &Local) {
+        let (now, own) = (self.now(), self.own_report(round, local));
+        self.sent.made = Some(Arc::clone(&own));
         self.sent.number += 1;
         self.heard
             .note(now, self.sent.number, Arc::clone(&own), true);
@@ -133,11 +161,16 @@ impl Keeper {
                 return;
             }
         }
-        self.sent.last = Some((now, Arc::clone(&own)));
+        let last = self.sent.last.replace((now, Arc::clone(&own)));
         let (members, others) = self.receivers();
         self.connect(members.iter().chain(&others).copied());
         self.tell_those_behind();
-        let report = Message::Report(self.sent.number, own).encode();
+        let is_same = last.is_some_and(|(_, last)| Arc::ptr_eq(&last, &own));
+        let report = match Message::split_report(&self.sent.encoded) {
+            Some((_, body)) if is_same => Message::join_report(self.sent.number, body),
+            _ => Message::Report(self.sent.number, own).encode(),
+        };
+        self.sent.encoded = report.clone();
         let sends = members
             .into_iter()
             .map(|to| Action::Send(to, report.clone()));
@@ -214,20 +247,49 @@ impl Keeper {
         }
     }
 
-    fn own_report(&self, local: &Local) -> Report {
+    /// Returns the report of this turn. That is the last one, unless anything has changed.
+    fn own_report(&self, round: &Round, local: &Local) -> Arc<Report> {
+        let mut report = self.report_without_copies(round, local);
+        let entries = (round.copies.iter()).map(|id| (*id, self.entry_in_report(*id, local)));
+        let Some(last) = self.sent.made.as_ref().filter(|_| !round.is_full) else {
+            report.copies = entries.filter_map(|(id, it)| Some((id, it?))).collect();
+            return Arc::new(report);
+        };
+        let mut changed = entries.filter(|(id, entry)| match (entry, last.copies.get(id)) {
+            (Some(entry), Some(last)) => entry != last || !entry.has_figures_of(last),
+            (entry, last) => entry.is_some() || last.is_some(),
+        });
+        let first = changed.next();
+        if first.is_none() && report.has_host_facts_of(last) {
+            return Arc::clone(last);
+        }
+        report.copies.clone_from(&last.copies);
+        for (id, entry) in first.into_iter().chain(changed) {
+            match entry {
+                Some(entry) => report.copies.insert(id, entry),
+                None => report.copies.remove(&id),
+            };
+        }
+        Arc::new(report)
+    }
+
+    pub(super) fn entry_in_report(&self, id: CopyId, local: &Local) -> Option<CopyReport> {
+        let kept = self.copies.get(&id)?;
+        match local.copies.get(&id) {
+            Some(copy) => Some(self.copy_report(id, kept, copy)),
+            None => (kept.held.as_ref()).map(|_| self.copy_report(id, kept, &CopyState::default())),
+        }
+    }
+
+    fn report_without_copies(&self, round: &Round, local: &Local) -> Report {
         let outsiders = self.joining.outsiders.iter();
         let outsiders = outsiders.filter(|(_, (_, it))| it.cluster.is_none());
         let waiting = outsiders.filter_map(|(id, (_, it))| Some((*id, self.refusal(it)?)));
-        let open = local.copies.values().filter(|it| it.is_open);
-        let hints = local
-            .copies
-            .iter()
-            .filter_map(|(id, copy)| Some((*id, copy.log.as_ref()?.hint?)));
-        let none = CopyState::default();
-        let copies = self.copies.iter().filter_map(|(id, kept)| {
-            let copy = local.copies.get(id).or(kept.held.as_ref().map(|_| &none))?;
-            Some((*id, self.copy_report(*id, kept, copy)))
-        });
+        // A copy that is full, or has a hint, is in each round.
+        let copies = round.copies.iter();
+        let copies = copies.filter_map(|id| local.copies.get_key_value(id));
+        let open = copies.clone().map(|it| it.1).filter(|it| it.is_open);
+        let hints = copies.filter_map(|(id, copy)| Some((*id, copy.log.as_ref()?.hint?)));
         Report {
             id: self.id(),
             run: self.sent.run,
@@ -244,7 +306,7 @@ impl Keeper {
                 .filter_map(|it| it.log.as_ref())
                 .any(|it| it.is_full || it.is_exhausted),
             kinds: self.settings.kinds.clone(),
-            copies: copies.collect(),
+            copies: BTreeMap::new(),
             details: Some(Details {
                 phase: self.phase,
                 hints: hints.collect(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_core::parts::list_limit;
 use quorate_core::{NodeId, SealProof};
 
+use super::round::Round;
 use super::{Keeper, TICK};
 use crate::catalog::{CopyId, Log, Succession};
 use crate::driver::{Local, LogState, Task};
@@ -18,12 +19,14 @@ const PROOFS_MAX: usize = 8;
 
 impl Keeper {
     /// Lets the voters of the logs that are to be sealed next store a snapshot.
-    pub(super) fn prepare_seals(&mut self, local: &Local) {
+    pub(super) fn prepare_seals(&mut self, round: &Round, local: &Local) {
         let catalog = Arc::clone(&self.catalog);
         let mut room = list_limit(PROOFS_MAX, 1);
         // All hosts take the logs in this order, so the first one gets all its proofs.
-        for (&id, copy) in local.copies.iter().filter(|(_, copy)| copy.is_open) {
-            let Some((state, log)) = copy.log.as_ref().zip(catalog.log_of(id)) else {
+        for &id in &round.copies {
+            let copy = local.copies.get(&id).filter(|copy| copy.is_open);
+            let state = copy.and_then(|copy| copy.log.as_ref());
+            let Some((state, log)) = state.zip(catalog.log_of(id)) else {
                 continue;
             };
             let status = state.copy.sealing;

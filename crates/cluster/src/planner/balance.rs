@@ -54,6 +54,12 @@ pub(super) fn even_copies(
     moved.map(|(id, _, hosts)| (id, hosts)).collect()
 }
 
+/// Returns `true` unless a log has recently moved to even out the hosts.
+pub(super) fn has_rested(log: &Log, wall: Timestamp) -> bool {
+    log.evened_at
+        .is_none_or(|at| at.plus_millis(REST_MILLIS) <= wall)
+}
+
 /// Returns the logs that may move, the largest first.
 fn movable<'a>(
     view: &View<'a>,
@@ -62,9 +68,7 @@ fn movable<'a>(
 ) -> Vec<Movable<'a>> {
     let is_movable = |(id, log): &(LogId, &Log)| {
         let copy = CopyId::new(*id, log.birth);
-        let has_rested = log
-            .evened_at
-            .is_none_or(|at| at.plus_millis(REST_MILLIS) <= wall);
+        let has_rested = has_rested(log, wall);
         let is_in_order = log.change.is_none() && log.wanted_hosts.is_empty();
         // On a full disk, a copy is stalled because it cannot save its state. A move mends that.
         let is_well = |host: &NodeId| {

@@ -80,6 +80,8 @@ pub(crate) struct Planner {
     splits: Option<Range<Instant>>,
     /// Sizes of the copies and numbers of the leads on each host, as of the last orders.
     loads: Option<(Loads, Loads)>,
+    /// `true` from a plan without orders and running timers until the next news.
+    rests: bool,
 }
 
 /// Changes of one log that have failed since the last that was done.
@@ -107,6 +109,7 @@ impl Planner {
             usable: (Vec::new(), now),
             splits: None,
             loads: None,
+            rests: false,
         }
     }
 
@@ -122,6 +125,16 @@ impl Planner {
         self.braked_at
     }
 
+    /// Returns `true` if another plan would be the same as the last one, which had no orders.
+    pub(crate) const fn rests(&self) -> bool {
+        self.rests
+    }
+
+    /// Notes that something has changed on which the plans depend.
+    pub(crate) const fn wake(&mut self) {
+        self.rests = false;
+    }
+
     /// Adds the next orders. `members` are those of the catalog's log.
     pub(crate) fn plan(
         &mut self,
@@ -134,10 +147,21 @@ impl Planner {
         // Clients wait for this, so it does not wait for the next plan.
         switches::succeed(view, orders);
         let is_recent = |(serial, at)| serial == catalog.serial && now.since(at) < PLAN_EVERY;
-        if self.planned.is_some_and(is_recent) {
-            return;
+        if !self.planned.is_some_and(is_recent) {
+            self.planned = Some((catalog.serial, now));
+            self.plan_now(view, members, wall, orders);
         }
-        self.planned = Some((catalog.serial, now));
+    }
+
+    /// Does the same, however recent the last plan is.
+    pub(crate) fn plan_now(
+        &mut self,
+        view: &View<'_>,
+        members: &Configuration,
+        wall: Timestamp,
+        orders: &mut Vec<Order>,
+    ) {
+        let (catalog, now) = (view.catalog, view.now());
         if view.is_braked() {
             self.braked_at = now;
         }
@@ -173,6 +197,22 @@ impl Planner {
             let chosen = balance::choose_leaders(view, evens, is_live);
             orders.extend(chosen.into_iter().map(|(id, host)| Order::Prefer(id, host)));
         }
+        self.rests = orders.is_empty() && is_calm && !self.has_timers(view, wall);
+    }
+
+    /// Returns `true` if a later plan could differ by the passing of time alone.
+    fn has_timers(&self, view: &View<'_>, wall: Timestamp) -> bool {
+        let catalog = view.catalog;
+        let is_timed = |log: &Log| {
+            log.is_restoring || log.wanted_policy.is_some() || !balance::has_rested(log, wall)
+        };
+        !self.waiting.is_empty()
+            || self.splits.is_some()
+            || self.attempts.values().any(|it| it.waits(view.now()))
+            || catalog.open_changes().next().is_some()
+            || (catalog.members()).any(|(id, _)| view.heard.report(id).is_none())
+            || view.heard.troubled_copies().next().is_some()
+            || catalog.all_logs().any(|(_, log)| is_timed(log))
     }
 
     /// Names the first founders of these `logs` between two plans.

@@ -70,6 +70,12 @@ impl ServiceTracker {
         Self { own, since }
     }
 
+    /// Returns `true` if no trouble is being timed, so that the same facts give the same service.
+    #[doc(hidden)]
+    pub fn is_at_rest(&self) -> bool {
+        self.since.is_empty()
+    }
+
     /// Returns the service of these `logs`.
     pub fn update(
         &mut self,

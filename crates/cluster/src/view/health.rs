@@ -114,7 +114,7 @@ pub struct LogHealth {
     pub shared_fault: Option<Trouble>,
     /// Its voters, and during a joint change also the former ones.
     #[serde(skip)]
-    pub(super) voters: Vec<Vec<NodeId>>,
+    pub(crate) voters: Vec<Vec<NodeId>>,
 }
 
 /// Part of a log that is in its archive, as its leader has last reported it.

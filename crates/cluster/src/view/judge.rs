@@ -1,8 +1,8 @@
 //! The one function from the catalog and the reports of the hosts to the findings of a cluster.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::collections::hash_map::{Entry, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::{NodeId, Policy, RoleKind, TypedStateMachine};
 
@@ -13,14 +13,38 @@ use crate::planner::Plan;
 use crate::report::{Condition, Pace, Report, Stall};
 use crate::{HostEntry, HostState, LogState};
 
+/// Earlier health of a cluster whose hosts and catalog are still the same.
+#[derive(Clone, Copy)]
+pub(crate) struct Former<'a> {
+    pub(crate) health: &'a Health,
+    /// Logs on which there are news since.
+    pub(crate) outdated: &'a BTreeSet<LogId>,
+}
+
+impl<'a> Former<'a> {
+    /// Returns the health of a log, if that cannot have changed. Findings may do so with time alone,
+    /// and with the state of other logs.
+    pub(crate) fn log(self, id: LogId) -> Option<&'a LogHealth> {
+        let log = self.health.log_with_id(id)?;
+        let is_well = log.findings.is_empty() && log.live_copies == log.copies.len();
+        (is_well && !self.outdated.contains(&id)).then_some(log)
+    }
+}
+
 impl Health {
     pub(crate) fn of(view: &View<'_>) -> Self {
+        Self::since(view, None)
+    }
+
+    /// Judges the cluster, and takes the logs without news over from the `former` health.
+    pub(crate) fn since(view: &View<'_>, former: Option<Former<'_>>) -> Self {
         let (catalog, mut orders) = (view.catalog, Vec::new());
         let plan = Plan::new(view, &mut orders);
         let own = LogHealth::of(view, &plan, CopyId::CATALOG, &view.own_log, false);
         let is_lost = own.needs_rescue();
-        let log = |(id, log): (LogId, &Log)| {
-            LogHealth::of(view, &plan, CopyId::new(id, log.birth), log, is_lost)
+        let log = |(id, log): (LogId, &Log)| match former.and_then(|former| former.log(id)) {
+            Some(unchanged) => unchanged.clone(),
+            None => LogHealth::of(view, &plan, CopyId::new(id, log.birth), log, is_lost),
         };
         let logs = catalog
             .all_logs()

@@ -53,6 +53,7 @@ pub(crate) use self::finding::Unmet;
 pub use self::finding::{Cause, Finding, Hosts, Level, Loss, Remedy, Subject};
 pub use self::first_log::{FirstLog, FirstLogTracker, MemberReport};
 pub use self::health::{Archived, Health, HostHealth, KindHealth, LogHealth};
+pub(crate) use self::judge::Former;
 pub use self::lines::CommandLine;
 pub use self::readiness::{CopyReadiness, Excuse, Recovery};
 pub use self::standing::{CopyHealth, Standing};

@@ -103,41 +103,38 @@ impl Trouble {
             .as_ref()
             .and_then(|history| history.waits_for.clone());
         let is_unsaved = |reason| copy.unsaved == Some(reason);
-        let all = [
-            halted.map(Self::halted),
-            state.hangs().then_some(Self::Hangs),
-            copy.differs_since.map(|_| Self::StateDiffers),
-            Self::of_builds(copy).filter(|_| copy.is_unconfirmed),
-            state.is_exhausted.then_some(Self::DiskExhausted),
-            (is_unsaved(Unsaved::Undecodable) || copy.is_unstorable).then_some(Self::Undecodable),
-            (copy.is_disk_full && !state.is_exhausted).then_some(Self::DiskFull),
-            (is_unsaved(Unsaved::NoRoom) && !copy.is_disk_full).then_some(Self::SnapshotFailed),
-            copy.is_memory_full.then_some(Self::MemoryFull),
-            (!copy.damaged_files.is_empty()).then_some(Self::FilesDamaged),
-            Self::of_builds(copy).filter(|_| !copy.is_unconfirmed),
-            waits_for.map(Self::Waiting),
-            state
-                .fetch
-                .filter(|fetch| fetch.attempt > 1)
-                .map(|_| Self::CannotCatchUp),
-            state
-                .fetch
-                .map(|fetch| Self::fetching(fetch.stored, fetch.snapshot.bytes)),
-            state.is_returning.then_some(Self::Returning),
-            undecided
-                .or(copy.disputed_since)
-                .map(|since| Self::StateDisputed { since }),
-            copy.is_quorum_full.then_some(Self::QuorumFull),
-            copy.is_member_memory_full.then_some(Self::MemberMemoryFull),
-            copy.slows_writes_for
-                .map(|laggard| Self::SlowsWrites { laggard }),
-            copy.outpaced.map(|laggard| Self::Outpaces { laggard }),
-            copy.is_host_overloaded.then_some(Self::Overloaded),
-            copy.slow_kind.clone().map(|kind| Self::Slow { kind }),
-        ];
-        let of_archive = copy.archive.as_deref().map(Self::of_archive);
-        let all = all.into_iter().chain(of_archive.unwrap_or_default());
-        all.flatten().collect()
+        let mut all = Vec::new();
+        all.extend(halted.map(Self::halted));
+        all.extend(state.hangs().then_some(Self::Hangs));
+        all.extend(copy.differs_since.map(|_| Self::StateDiffers));
+        all.extend(Self::of_builds(copy).filter(|_| copy.is_unconfirmed));
+        all.extend(state.is_exhausted.then_some(Self::DiskExhausted));
+        let is_undecodable = is_unsaved(Unsaved::Undecodable) || copy.is_unstorable;
+        all.extend(is_undecodable.then_some(Self::Undecodable));
+        all.extend((copy.is_disk_full && !state.is_exhausted).then_some(Self::DiskFull));
+        let has_failed = is_unsaved(Unsaved::NoRoom) && !copy.is_disk_full;
+        all.extend(has_failed.then_some(Self::SnapshotFailed));
+        all.extend(copy.is_memory_full.then_some(Self::MemoryFull));
+        all.extend((!copy.damaged_files.is_empty()).then_some(Self::FilesDamaged));
+        all.extend(Self::of_builds(copy).filter(|_| !copy.is_unconfirmed));
+        all.extend(waits_for.map(Self::Waiting));
+        if let Some(fetch) = state.fetch {
+            all.extend((fetch.attempt > 1).then_some(Self::CannotCatchUp));
+            all.push(Self::fetching(fetch.stored, fetch.snapshot.bytes));
+        }
+        all.extend(state.is_returning.then_some(Self::Returning));
+        let disputed = undecided.or(copy.disputed_since);
+        all.extend(disputed.map(|since| Self::StateDisputed { since }));
+        all.extend(copy.is_quorum_full.then_some(Self::QuorumFull));
+        all.extend(copy.is_member_memory_full.then_some(Self::MemberMemoryFull));
+        all.extend((copy.slows_writes_for).map(|laggard| Self::SlowsWrites { laggard }));
+        all.extend(copy.outpaced.map(|laggard| Self::Outpaces { laggard }));
+        all.extend(copy.is_host_overloaded.then_some(Self::Overloaded));
+        all.extend(copy.slow_kind.clone().map(|kind| Self::Slow { kind }));
+        if let Some(archive) = copy.archive.as_deref() {
+            all.extend(Self::of_archive(archive).into_iter().flatten());
+        }
+        all
     }
 
     pub(crate) fn halted(halted: &Halted) -> Self {

@@ -17,14 +17,15 @@
 //! | `rest/` | ticks and heartbeats that a log without work leaves out |
 //! | `seal.rs` | the change of a running log to another protocol |
 //!
-//! A driver calls [`Replica::step`] for each event and [`Replica::flush`] once for each iteration of its loop. `flush` gives every
-//! concern its turn. The log stands in between: each of its outputs goes to the concern that it belongs to. Committed entries
+//! A driver calls [`Replica::step`] for each event and [`Replica::flush`] once for each iteration of its loop. `flush` gives the
+//! concerns their turns, in the order of `concerns.rs`. The log stands in between: each of its outputs goes to the concern that it belongs to. Committed entries
 //! wait until the driver calls [`Replica::apply`], so that a backlog does not delay heartbeats.
 //!
 //! A request ends with a reply, with a [`RequestError`] that says that it had no effect, or with [`RequestError::Unknown`].
 
 mod apply;
 mod comparison;
+mod concerns;
 mod condition;
 mod config;
 mod crowd;
@@ -54,10 +55,10 @@ use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::fmt::{self, Debug};
-use core::time::Duration;
 
 use self::comparison::Comparison;
 pub use self::comparison::StateDigest;
+use self::concerns::Concerns;
 use self::condition::Condition;
 pub use self::config::ReplicaConfig;
 pub(crate) use self::digest::mix;
@@ -107,6 +108,8 @@ pub struct Replica<L: ReplicatedLog, S: StateMachine> {
     config: ReplicaConfig,
     log: L,
     state: State<S>,
+    /// Concerns that the next flush has to run.
+    due: Concerns,
     condition: Condition,
     backlog: Backlog,
     panics: Panics<S::Snapshot>,
@@ -194,6 +197,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             config,
             log,
             state,
+            due: Concerns::ALL,
             condition: Condition::default(),
             backlog: Backlog::default(),
             panics,
@@ -221,51 +225,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.log.links()
     }
 
-    /// Sends everything that was submitted since the last call. Behind a queue, small commands wait up to 25 ms for others.
-    ///
-    /// To be called once for each iteration of the driver's loop, after all requests and events.
-    pub fn flush(&mut self, clock: Clock, out: &mut Effects<L, S>) {
-        self.follow_snapshot(clock, out);
-        self.follow_rest(clock.now, out);
-        self.measure(clock.now);
-        self.writes.gather_if_due(clock.now);
-        self.reads
-            .gather(clock.now, self.leading.status.leader.is_some());
-        self.follow_distance();
-        self.follow_receivers(clock.now);
-        self.release_waiting(clock, out);
-        self.hand_over(clock, out);
-        self.seek_readmission(clock, out);
-        self.ask(clock, out);
-        self.advance_time(clock, out);
-        self.record_version(clock, out);
-        self.record_commit(clock, out);
-        self.order_promotions(clock.now, out);
-        self.tend_health(clock.now, out);
-        self.fetch_on(clock.now, out);
-        self.serve(clock.now, out);
-        self.relieve(clock.now, out);
-        self.compare_states(clock, out);
-        self.follow_hosts(clock.now, out);
-        if self.log_deadline().is_some_and(|due| due <= clock.now) {
-            // The log holds proposals back for others that may follow. None will, in this iteration.
-            self.step_log(clock.now, Input::Tick, out);
-            self.follow_hosts(clock.now, out);
-        }
-        self.disks.on_flushed(self.leading.status.last);
-        self.announce_stored(out);
-    }
-
-    /// Sets the retry timeouts of writes and reads to at least the time that the leader needs to answer.
-    fn follow_distance(&mut self) {
-        let leader = self.leading.status.leader;
-        let answer = leader.map_or(Duration::ZERO, |leader| self.health.echoes.answer(leader));
-        (self.writes.answer, self.reads.answer) = (answer, answer);
-    }
-
     /// Processes one event.
     pub fn step(&mut self, clock: Clock, event: Event<L::Message>, out: &mut Effects<L, S>) {
         let now = clock.now;
+        if !matches!(event, Event::Durable { .. }) {
+            self.name_all_concerns();
+        }
         match event {
             Event::Tick => self.on_tick(now, out),
             Event::Receive { from, parcel } => {
@@ -276,7 +241,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 self.returning.durable = upto;
                 self.step_log(now, Input::Durable { upto }, out);
                 // A driver that syncs in its own loop may not flush again before its next event.
-                self.announce_stored(out);
+                let (status, own) = (&self.leading.status, self.config.id);
+                self.early_commits.announce(own, status, &self.log, out);
             }
             Event::Room { available } => {
                 self.leading.room = available;
@@ -395,6 +361,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             Input::Propose { ticket, .. } => Some(*ticket),
             _ => None,
         };
+        self.crowd.awaits_first_answer &= !matches!(input, Input::Receive { .. });
         // Other heartbeats than those of a tick confirm reads.
         let mut omits = (!matches!(input, Input::Tick)).then_some(false);
         let mut outbox = core::mem::take(&mut self.outbox);
@@ -405,7 +372,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 Output::Reject { ticket, why } if Some(ticket) == proposal => rejected = Some(why),
                 Output::Send { message, .. }
                     if crowd::is_heartbeat(&message)
-                        && *omits.get_or_insert_with(|| self.omits_heartbeats(now)) => {}
+                        && *omits
+                            .get_or_insert_with(|| self.crowd.omits_heartbeats(now, &self.log)) => {
+                }
                 output => self.on_output(now, output, out),
             }
         }
@@ -420,6 +389,14 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         output: Output<L::Message, L::Record>,
         out: &mut Effects<L, S>,
     ) {
+        let is_step_of_write = match &output {
+            Output::Persist { .. } | Output::Send { .. } => true,
+            Output::Commit(run) => run.batch.is_of_clients(),
+            _ => false,
+        };
+        if !is_step_of_write {
+            self.name_all_concerns();
+        }
         match output {
             Output::Persist { mark, record } => {
                 self.measure_write(now, mark);
@@ -427,7 +404,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 out.push(Effect::Persist { mark, record });
             }
             Output::Send { to, message } => {
-                self.on_sending(now, &message);
+                self.rest.on_sending(now, &message);
                 self.notices.pass(now, to, message, |message| {
                     let parcel = ReplicaMessage::Log(message);
                     out.push(Effect::Send { to, parcel });
@@ -437,8 +414,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 self.time.on_committed(now, &run.batch);
                 let origin = run.batch.label().origin;
                 self.note_proof(&run);
+                self.notices.on_committed(now, &run.batch);
                 if origin != self.config.id && self.early_commits.told(origin) < run.last() {
-                    self.notices.on_committed(origin);
+                    self.notices.owe(origin);
                 }
                 if !self.precedes_seal(&run) || !self.condition.may_queue() {
                     // It is void, or the log keeps it for the next start. A leader still measures how
@@ -455,7 +433,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             Output::Reject { ticket, why } => match self.leading.orders.answer(ticket) {
                 Some(asked) => Self::tell(asked, OrderAnswer::Declined(why), out),
                 None if self.on_wish_answer(ticket, Err(why), out) => {}
-                None if self.on_hand_over_answer(ticket, Err(why), out) => {}
+                None if self.health.on_transfer_answer(ticket, Err(why), out) => {}
                 None => self.on_read_answer(now, ticket, Err(why), out),
             },
             Output::Fetch { from, snapshot } => self.on_fetch(now, from, snapshot, out),
@@ -473,7 +451,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if before.leader.is_none() && status.leader.is_some() {
             self.returning.on_leader();
         }
+        let roles = |status: &Status| (status.epoch, status.role, status.leader, status.configured);
+        if roles(&before) != roles(&status) || self.is_log_nearly_full() {
+            self.name_all_concerns();
+        }
         if (before.epoch, before.role) != (status.epoch, status.role) {
+            self.crowd.awaits_first_answer = false;
             self.reads.questions.clear();
             self.early_commits.on_leadership();
             self.promotions = Promotions::default();
@@ -499,6 +482,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if moved && self.leading.told != *self.log.configuration() {
             self.leading.told = self.log.configuration().clone();
             self.versions.on_members();
+            self.name_all_concerns();
             out.push(Effect::Configured(self.leading.told.clone()));
         }
     }

@@ -1,6 +1,7 @@
 //! Receives messages from other members and passes each to its concern.
 
-use super::event::{Clock, Effects};
+use super::concerns::Concerns;
+use super::event::{Clock, Effect, Effects};
 use super::read::question::Question;
 
 use super::snapshot::send_queue::Asked;
@@ -32,7 +33,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         out: &mut Effects<L, S>,
     ) {
         let now = clock.now;
+        self.due |= Concerns::of_message(&parcel, info);
         if info.generation != self.generation() && !parcel.is_bulk() {
+            self.name_all_concerns();
             return self.on_other_generation(clock, from, parcel, info, out);
         }
         self.rest_on_parcel(now, (from, info), &parcel, out);
@@ -46,6 +49,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.on_receiver(now, from, info);
         if parcel.heartbeat_kind().is_some() {
             self.early_commits.on_heartbeat(from, info);
+        }
+        if info.sent.is_some()
+            && let Some(notice) = self.notices.on_sender(from, info.can_wait)
+        {
+            let parcel = ReplicaMessage::Log(notice);
+            out.push(Effect::Send { to: from, parcel });
         }
         if info.stored.is_some() {
             // The log has got the fact, and commits in its next step.
@@ -130,7 +139,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 round,
                 health,
                 rest,
-            } => self.on_health_seen(now, (from, round), (health, rest)),
+            } => {
+                self.health.links.on_answer(now, from, round);
+                let configuration = self.log.configuration();
+                self.health.hear(now, configuration, from, (health, rest));
+            }
         }
     }
 
@@ -157,12 +170,14 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 .filter(|_| matches!(parcel, ReplicaMessage::ReadAt { .. })),
             rests: self.rests(clock.now, parcel),
             relation: self.relation_to(to),
+            can_wait: self.crowd.can_wait(clock.now) && self.is_vouched_for() && !self.leads(),
             generation: self.generation(),
             ..SenderInfo::default()
         };
         self.describe_return(&mut info);
         self.describe_version(&mut info);
-        self.describe_early_commit(to, parcel, &mut info);
+        let epoch = self.leading.status.epoch;
+        self.early_commits.describe(epoch, to, parcel, &mut info);
         self.describe_state(&mut info);
         self.describe_disks(clock.now, &mut info);
         self.describe_fetch(&mut info);

@@ -165,6 +165,11 @@ impl Disks {
         self.unwritten.weight += weight;
     }
 
+    /// Returns `true` while proposals wait, or are not written yet.
+    pub(super) fn is_busy(&self) -> bool {
+        !self.waiting.is_empty() || !self.unwritten.earlier.is_empty()
+    }
+
     /// Assigns the proposals of this iteration to the end of the log.
     pub(super) fn on_flushed(&mut self, last: Position) {
         let weight = core::mem::take(&mut self.unwritten.current);

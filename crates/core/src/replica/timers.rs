@@ -40,10 +40,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if !self.is_vouched_for() {
             self.step_log(now, Input::Tick, out);
         }
-        for (to, message) in self.notices.overdue(now) {
+        self.notices.release_overdue(now, |to, message| {
             let parcel = ReplicaMessage::Log(message);
             out.push(Effect::Send { to, parcel });
-        }
+        });
         self.give_up_orders(now, out);
         let failure = self.no_leader();
         let mut fail = |ticket, failure| out.push(Effect::Fail { ticket, failure });

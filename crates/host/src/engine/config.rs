@@ -7,6 +7,10 @@ use quorate_core::{ByteBudget, Durability};
 /// Settings of an [`Engine`](super::Engine).
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each is a setting of its own"
+)]
 pub struct EngineConfig {
     /// Limits on the work of an iteration, and waiting times.
     pub limits: RuntimeLimits,
@@ -29,6 +33,9 @@ pub struct EngineConfig {
     /// `true` if the member campaigns as soon as it has founded the log.
     #[doc(hidden)]
     pub leads_first: bool,
+    /// `true` if the log [saves turns](quorate_core::Replica::save_turns) while others are busy.
+    #[doc(hidden)]
+    pub saves_turns: bool,
 }
 
 impl EngineConfig {
@@ -43,6 +50,7 @@ impl EngineConfig {
             record_overhead: 0,
             has_host: false,
             leads_first: false,
+            saves_turns: false,
         }
     }
 }

@@ -209,6 +209,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             self.step(clock, Event::Durable { upto }, driver);
         }
         for notice in inputs.notices.drain(..) {
+            self.replica.name_all_concerns();
             self.on_notice(clock, notice, driver);
         }
         self.follow_space(clock, driver);
@@ -226,7 +227,13 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         }
         if accepting.requests {
             for request in inputs.requests.drain(..) {
-                if let Some(request) = driver.accept(request, clock, &mut self.replica) {
+                let request = driver.accept(request, clock, &mut self.replica);
+                if !matches!(request, Some(Request::Write(..) | Request::Read(..))) {
+                    // The driver may have shown the state to somebody, or have changed the replica.
+                    self.replica.note_reader(clock.now);
+                    self.replica.name_all_concerns();
+                }
+                if let Some(request) = request {
                     self.on_request(clock, request, driver);
                 }
             }

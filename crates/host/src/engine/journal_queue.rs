@@ -120,6 +120,11 @@ impl JournalQueue {
             && self.recent.is_small()
     }
 
+    /// Returns `true` if a record is not known to be durable.
+    pub(super) fn has_unsynced(&self) -> bool {
+        self.written > self.durable
+    }
+
     /// Returns the number of records that the log still needs.
     pub(super) const fn records(&self) -> u64 {
         self.written.0.saturating_sub(self.oldest.0)
@@ -159,7 +164,7 @@ impl JournalQueue {
     fn bytes_under_way(&self, io: &dyn Io) -> u64 {
         // A log without a record in the queue does not wait for those of others, and nothing would
         // wake it.
-        if self.written > self.durable {
+        if self.has_unsynced() {
             io.queued_bytes()
         } else {
             0

@@ -31,8 +31,8 @@ use std::time::Duration;
 
 use quorate_core::parts::earlier;
 use quorate_core::{
-    Clock, Durability, Effects, Event, Halted, Instant, Mark, NodeId, Position, Replica,
-    ReplicatedLog, StateMachine,
+    Clock, ClockDifference, Durability, Effects, Event, Halted, Instant, Mark, NodeId, Position,
+    Replica, ReplicatedLog, StateMachine,
 };
 
 use self::apply_pace::ApplyPace;
@@ -56,6 +56,7 @@ const LAST_SNAPSHOT_MAX: Duration = Duration::from_secs(20);
 const ROOM_RETRY: Duration = Duration::from_millis(2);
 
 /// Running member of one log.
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub struct Engine<L: ReplicatedLog, S: StateMachine> {
     replica: Replica<L, S>,
     /// Keeps its capacity between iterations.
@@ -78,6 +79,7 @@ pub struct Engine<L: ReplicatedLog, S: StateMachine> {
     /// Last reading of the monotonic clock.
     now: Instant,
     is_busy: bool,
+    is_watched: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,6 +117,9 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         if config.has_host {
             replica.rely_on_hosts();
         }
+        if config.saves_turns {
+            replica.save_turns();
+        }
         Self {
             awaits_first_leader: false,
             recovered_last: replica.log().status().last,
@@ -131,6 +136,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             snapshot_failed_at: None,
             now: Instant::ZERO,
             is_busy: true,
+            is_watched: false,
         }
     }
 
@@ -141,7 +147,37 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
 
     /// Returns the replica, for the calls that have no effects.
     pub const fn replica_mut(&mut self) -> &mut Replica<L, S> {
+        self.replica.name_all_concerns();
         &mut self.replica
+    }
+
+    /// Passes on what the driver knows before each turn: the room in memory, and whether anybody watches the state.
+    #[doc(hidden)]
+    pub fn note_surroundings(&mut self, memory_room: Option<u64>, is_watched: bool) {
+        self.replica.set_memory_room(memory_room);
+        self.is_watched = is_watched;
+    }
+
+    /// Returns the next difference of a clock that the operator should hear of.
+    #[doc(hidden)]
+    pub fn next_clock_difference(&mut self) -> Option<ClockDifference> {
+        self.replica.next_clock_difference()
+    }
+
+    /// Returns [`Replica::has_skipped_work`] of the last turn, unless the next one is due anyway.
+    #[doc(hidden)]
+    pub fn has_skipped_work(&mut self, mut clock: Clock) -> bool {
+        clock.now = self.now;
+        let is_due = self.replica.deadline().is_some_and(|at| at <= self.now);
+        !is_due && self.replica.has_skipped_work(clock)
+    }
+
+    /// Returns `false` while [`Inputs::durable`] need not cause a turn.
+    #[doc(hidden)]
+    pub fn awaits_sync(&self, io: &dyn Io) -> bool {
+        let is_usual =
+            self.config.saves_turns && self.stopping == Stopping::No && !self.journal.is_behind(io);
+        !is_usual || (self.journal.has_unsynced() && !self.replica.defers_sync())
     }
 
     /// Returns the settings.
@@ -199,7 +235,9 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         let is_crowded = !driver.io().is_alone();
         self.replica.set_crowded(is_crowded);
         self.sharing.on_turn(clock.now);
-
+        if self.is_watched {
+            self.replica.note_reader(clock.now);
+        }
         if self.config.has_host {
             let io = driver.io();
             self.replica
@@ -210,7 +248,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         self.hold_requests(clock.now, has_requests && is_crowded);
         self.tick_if_due(clock, driver);
         self.follow_pressure(clock.now, driver.io());
-        self.replica.flush(clock, &mut self.effects);
+        self.replica.flush_named(clock, &mut self.effects);
         self.perform_and_flush(clock, driver);
         // Reads that have waited for this commit only go on with the next flush.
         let resumes = self.report_inline_durable(&mut clock, driver) && self.replica.open().2 > 0;
@@ -221,7 +259,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             return Err(End::Halted(halted));
         }
         if self.replica.applied() != applied && self.replica.has_applied_lone_write() {
-            self.replica.flush(clock, &mut self.effects);
+            self.replica.flush_named(clock, &mut self.effects);
             self.perform_and_flush(clock, driver);
         }
         let settled = self.report_inline_durable(&mut clock, driver);
@@ -314,7 +352,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         if self.replica.status().leader != leader {
             // A member follows a new leader only once its epoch is durable. Commands and reads that
             // wait for one would otherwise wait for the next input, too.
-            self.replica.flush(*clock, &mut self.effects);
+            self.replica.flush_named(*clock, &mut self.effects);
         }
         self.perform_and_flush(*clock, driver);
         true
@@ -352,6 +390,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         if !replica.on_panic(now, panic_message(&*panic), effects) {
             resume_unwind(panic);
         }
+        replica.name_all_concerns();
         report_panic(replica.failed_command(), io);
         true
     }

@@ -123,6 +123,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         let newest = self.replica.snapshot();
         if let Some(is_full) = self.space.follow_full(newest, is_half_full) {
             self.replica.set_disk_full(is_full);
+            self.replica.name_all_concerns();
             if is_full {
                 driver.queue_snapshot_task(SnapshotTask::ForgetEntries);
             }

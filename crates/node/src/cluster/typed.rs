@@ -251,6 +251,14 @@ impl Program for Typed {
         }
     }
 
+    fn has_news_of_copies(&self) -> bool {
+        #[cfg(feature = "archive")]
+        if self.archiver.is_some() {
+            return true;
+        }
+        self.stops.has_fences()
+    }
+
     fn describe_closed(&self, id: CopyId, copy: &mut CopyState) {
         self.stops.describe_closed(id, copy);
     }
@@ -267,6 +275,14 @@ impl Program for Typed {
     fn publish(driver: &mut Driver<Self>) {
         let mut health = driver.keeper().view();
         driver.program.stops.follow(driver, &health);
+        let program = &driver.program;
+        if driver.keeper().was_uneventful()
+            && program.service.is_at_rest()
+            && Arc::ptr_eq(&program.view.borrow().health, &health)
+        {
+            // Those who wait for the next turn also look at other things than the view.
+            return program.view.send_modify(|_| ());
+        }
         let logs = local_logs(driver).into_iter();
         let now = driver.now();
         let service = driver.program.service.update(now, &health, logs);

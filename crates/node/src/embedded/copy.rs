@@ -9,6 +9,7 @@ use quorate_host::engine::Request as Call;
 use super::folders;
 use crate::log::request::Request;
 use crate::log::retries::lock;
+use crate::log::turns::Turns;
 use crate::readiness::Probed;
 use crate::runtime::BoxFuture;
 use crate::runtime::tasks::spawn_blocking;
@@ -138,6 +139,8 @@ pub fn state_of<S: StateMachine>(node: &Node<S>) -> LogState {
 /// Copy that is open.
 pub struct OpenCopy<T> {
     pub(crate) node: Arc<dyn AnyNode>,
+    /// Its turns, and their count at the last look.
+    turns: (Turns, u64),
     /// Part of the program.
     pub own: T,
 }
@@ -145,8 +148,15 @@ pub struct OpenCopy<T> {
 impl<T> OpenCopy<T> {
     /// Returns the copy that `node` runs.
     pub fn new<S: StateMachine>(node: Node<S>, own: T) -> Self {
+        let turns = (node.handle.turns.clone(), 0);
         let node = Arc::new(node);
-        Self { node, own }
+        Self { node, turns, own }
+    }
+
+    /// Returns `true` if it has taken a turn since the last call, or is within one. All else in its
+    /// state can wait for the next, which comes within seconds.
+    pub(super) fn has_moved(&mut self) -> bool {
+        self.turns.0.has_moved(&mut self.turns.1)
     }
 }
 

@@ -35,7 +35,7 @@ const LOOK_TIMEOUT: Duration = Duration::from_millis(200);
 /// Time between two turns while much happens, at least and at most. So one turn takes the results of
 /// many tasks.
 const TURN_GAP: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(600));
-/// The same for each copy, because a turn looks at all of them.
+/// The same for each copy, because a turn after a change of the catalog looks at all of them.
 const COPY_GAP: Duration = Duration::from_micros(250);
 /// Number of short turns that fit into that time. They copy the catalog, and so grow with it, too.
 const SHORT_TURNS: u32 = 50;
@@ -403,14 +403,21 @@ impl<P: Program> Driver<P> {
     /// Brings `local` up to date.
     async fn look(&mut self) {
         let until = Instant::now() + LOOK_TIMEOUT;
-        let watched = self.open.iter().filter(|(id, _)| self.keeper.watches(**id));
+        let (now, keeper) = (self.now(), &self.keeper);
+        let is_watched = |id: CopyId| keeper.needs_state(now, id) && keeper.watches(id);
+        let watched = self.open.iter().filter(|(id, _)| is_watched(**id));
         let asked: Vec<_> = watched.map(|(id, it)| (*id, it.node.progress())).collect();
         self.look_at_catalog(until).await;
         let mut peers = BTreeMap::new();
         for (id, progress) in asked {
             peers.insert(id, timeout_at(until, progress).await.unwrap_or_default());
         }
+        let (needs_all, mut changed) = (self.program.has_news_of_copies(), Vec::new());
         self.open.retain(|id, open| {
+            if !(open.has_moved() || needs_all || self.keeper.needs_state(now, *id)) {
+                return true;
+            }
+            changed.push(*id);
             let copy = self.local.copies.entry(*id).or_default();
             describe(&self.program, *id, open, copy);
             if let Some((state, peers)) = copy.log.as_mut().zip(peers.remove(id)) {
@@ -418,14 +425,12 @@ impl<P: Program> Driver<P> {
             }
             copy.is_open
         });
-        for (id, copy) in self
-            .local
-            .copies
-            .iter_mut()
-            .filter(|(_, copy)| !copy.is_open)
-        {
-            self.program.describe_closed(*id, copy);
+        if self.local.copies.len() > self.open.len() {
+            for (id, copy) in self.local.copies.iter_mut().filter(|it| !it.1.is_open) {
+                self.program.describe_closed(*id, copy);
+            }
         }
+        self.local.changed = Some(changed);
         let catalog = self.local.copies.get_mut(&CopyId::CATALOG);
         if let Some(state) = catalog.and_then(|copy| copy.log.as_mut()) {
             state.copy.is_host_overloaded = self.mailbox.calls.is_refusing();

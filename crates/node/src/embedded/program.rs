@@ -51,7 +51,12 @@ pub trait Program: Sized + Send + 'static {
     /// Completes the state of a copy.
     fn describe(&self, _id: CopyId, _copy: &Self::Copy, _state: &mut LogState) {}
 
-    /// Does the same for a copy that is not open.
+    /// Returns `false` while that adds nothing which changes between two turns of a log.
+    fn has_news_of_copies(&self) -> bool {
+        true
+    }
+
+    /// Completes the state of a copy that is not open.
     fn describe_closed(&self, _id: CopyId, _copy: &mut CopyState) {}
 
     /// Takes a message that another host has sent with [`Driver::broadcast`].

@@ -16,7 +16,7 @@ use crate::log::inputs::Queues;
 use crate::log::io::LogIo;
 use crate::log::machines::Machines;
 use crate::log::outputs::Outputs;
-use crate::log::parts::LogParts;
+use crate::log::parts::{LastReserve, LogParts};
 use crate::log::peer_inbox::{Inbox, PeerInboxReceiver, peer_inbox};
 use crate::log::request::Request;
 use crate::log::status::{Published, StatusPublisher};
@@ -65,6 +65,8 @@ pub(crate) trait AnyEngine<S: StateMachine>: Send {
 pub(crate) struct Wait {
     pub(crate) is_busy: bool,
     pub(crate) accepting: Accepting,
+    /// `false` if the end of a sync need not cause a turn.
+    pub(crate) awaits_sync: bool,
     pub(crate) deadline: Option<Instant>,
     /// Number of pending commands and reads.
     pub(crate) open: usize,
@@ -139,6 +141,8 @@ fn recover<L: ReplicatedLog + Send + 'static, S: StateMachine>(
     (engine.limits, engine.shares) = (config.pace, parts.shares);
     engine.has_host = parts.shares == Shares::MemoryAndConnections;
     engine.leads_first = parts.leads_first;
+    // All who watch the logs of a `Cluster` do so through their handles. The catalog is always watched.
+    engine.saves_turns = parts.reserve == LastReserve::Leaves;
     engine.may_be_slow = may_be_slow;
     engine.record_overhead = RECORD_OVERHEAD;
     engine.durability = config.journal.durability;
@@ -174,7 +178,7 @@ struct TypedEngine<L: ReplicatedLog, S: StateMachine> {
 impl<L: ReplicatedLog + Send, S: StateMachine> TypedEngine<L, S> {
     /// Tells the admission, the operator and the handles what an iteration has changed.
     fn publish(&mut self, io: &mut LogIo, publisher: &mut StatusPublisher) {
-        while let Some(difference) = self.engine.replica_mut().next_clock_difference() {
+        while let Some(difference) = self.engine.next_clock_difference() {
             clock::report(difference);
         }
         let (replica, now) = (self.engine.replica(), self.engine.now());
@@ -224,8 +228,7 @@ impl<L: ReplicatedLog + Send, S: StateMachine> AnyEngine<S> for TypedEngine<L, S
             self.peers.take(Lane::Bulk, &mut inputs.entries);
         }
         outputs.io.stages.begin();
-        let room = publisher.memory_room.get();
-        engine.replica_mut().set_memory_room(room);
+        engine.note_surroundings(publisher.memory_room.get(), publisher.is_watched());
         let turned = engine.turn(accepting, inputs, outputs);
         if let Err(end) = &turned
             && !matches!(end, End::Stopped)
@@ -245,6 +248,7 @@ impl<L: ReplicatedLog + Send, S: StateMachine> AnyEngine<S> for TypedEngine<L, S
         Ok(Wait {
             is_busy: self.engine.is_busy(),
             accepting: self.engine.accepting(&outputs.io),
+            awaits_sync: self.engine.awaits_sync(&outputs.io),
             deadline: self.engine.wake_at(),
             open: commands + reads,
         })

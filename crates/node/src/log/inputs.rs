@@ -3,11 +3,12 @@
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use quorate_core::{Instant, Mark, Participation, StateMachine};
+use quorate_core::{Mark, Participation, StateMachine};
 use quorate_handoff::{BatchReceiver, Closed, Ended, Observer};
 use quorate_host::engine::{Accepting, Notice};
 
 use crate::error::StopReason;
+use crate::log::engine::Wait;
 use crate::log::io::LogIo;
 use crate::log::parts::Alert;
 use crate::log::request::Request;
@@ -97,19 +98,19 @@ impl<S: StateMachine> Queues<S> {
     /// Polls the queues up to the first with an input. Without one, each of them can wake the task.
     pub(crate) fn poll(
         &mut self,
-        accepting: Accepting,
-        deadline: Option<Instant>,
+        wait: &Wait,
         poll_messages: impl FnOnce(&Context<'_>) -> bool,
         context: &mut Context<'_>,
     ) -> bool {
         // An iteration takes all other inputs, but learns of the signal only here. So nothing may
         // hide it.
+        let durable = self.run.durable.as_mut().filter(|_| wait.awaits_sync);
         self.stop.poll_news(context)
-            || (self.run.durable.as_mut()).is_some_and(|durable| durable.poll_news(context))
+            || durable.is_some_and(|durable| durable.poll_news(context))
             || poll_messages(context)
-            || (accepting.requests && has_items(self.clients.poll_ready(context)))
+            || (wait.accepting.requests && has_items(self.clients.poll_ready(context)))
             || has_items(self.run.news.poll_ready(context))
-            || deadline.is_some_and(|deadline| self.run.alarm.poll(deadline, context))
+            || (wait.deadline).is_some_and(|deadline| self.run.alarm.poll(deadline, context))
     }
 }
 

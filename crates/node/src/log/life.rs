@@ -71,6 +71,8 @@ pub(crate) async fn open<S: StateMachine>(
         leadership: publisher.leadership.subscribe(),
         watchers: Arc::downgrade(&publisher.watchers),
         burst_bytes: Arc::clone(&publisher.burst_bytes),
+        #[cfg(feature = "embedded")]
+        turns: publisher.turns.clone(),
         memory_room: publisher.memory_room.clone(),
         ended: ended.subscribe(),
         halted: log.halted.clone(),

@@ -41,4 +41,5 @@ pub(crate) mod stages;
 pub(crate) mod start;
 pub(crate) mod status;
 pub(crate) mod task;
+pub(crate) mod turns;
 pub(crate) mod typed;

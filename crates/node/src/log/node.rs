@@ -60,6 +60,8 @@ pub(crate) struct Handle<S: StateMachine> {
     /// [`StateMachine::version_in_use`] after the last iteration of the event loop.
     pub(crate) version: Arc<AtomicU16>,
     pub(crate) burst_bytes: Arc<AtomicU64>,
+    #[cfg(feature = "embedded")]
+    pub(crate) turns: super::turns::Turns,
     pub(crate) refusal: RequestLimits,
     #[cfg(feature = "metrics")]
     pub(crate) stages: Arc<crate::log::stages::StageTimes>,

@@ -11,6 +11,7 @@ use crate::log::comparison;
 use crate::log::compat::StatusWatchers;
 use crate::log::memory_room::MemoryRoom;
 use crate::log::node::Node;
+use crate::log::turns::Turns;
 
 /// Leadership, as seen by one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,6 +108,7 @@ pub(crate) struct StatusPublisher {
     pub(crate) version: Arc<AtomicU16>,
     /// See [`Node::burst_bytes`].
     pub(crate) burst_bytes: Arc<AtomicU64>,
+    pub(crate) turns: Turns,
     /// Goes the other way.
     pub(crate) memory_room: MemoryRoom,
 }
@@ -119,8 +121,14 @@ impl StatusPublisher {
             status: watch::Sender::new(first),
             version: Arc::default(),
             burst_bytes: Arc::default(),
+            turns: Turns::new(),
             memory_room: MemoryRoom::default(),
         }
+    }
+
+    /// Returns `true` while somebody waits for the next applied log index. The handle's own receiver never does.
+    pub(crate) fn is_watched(&self) -> bool {
+        self.status.receiver_count() > 1
     }
 
     pub(crate) fn publish_burst(&self, bytes: u64) {
@@ -150,8 +158,8 @@ impl StatusPublisher {
                 comparison::note_changes(differs_since, disputed_since, copy);
             }
             self.watchers.follow(published);
-            // The handle's own receiver never waits. A later clone sees the new value.
-            applied != published.copy.applied && self.status.receiver_count() > 1
+            // A later receiver sees the new value.
+            applied != published.copy.applied && self.is_watched()
         });
         if let Some((before, now)) = change {
             log_change(before, now);

@@ -6,6 +6,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use quorate_core::StateMachine;
+use quorate_core::parts::earlier;
 use quorate_handoff::BatchReceiver;
 use quorate_host::{KeptNote, KeptState};
 use tokio::task::yield_now;
@@ -83,6 +84,7 @@ impl<S: StateMachine> Task<S> {
             }
             #[cfg(feature = "simulation")]
             crate::runtime::simulated::Record::count(|record| &record.turns);
+            self.publisher.turns.begin();
             let turned = self
                 .engine
                 .turn(&mut self.queues, &mut self.outputs, &mut self.publisher);
@@ -90,6 +92,7 @@ impl<S: StateMachine> Task<S> {
                 Ok(wait) => wait,
                 Err(stopped) => return stopped,
             };
+            self.publisher.turns.end();
             let ready_at_once = wait.is_busy || self.ready(wait).await;
             let is_alone = self.outputs.io.connections.is_alone();
             if wait.open > 0 {
@@ -112,14 +115,13 @@ impl<S: StateMachine> Task<S> {
     }
 
     /// Waits for an input or a deadline. Returns `true` if there was no need to wait.
-    async fn ready(&mut self, wait: Wait) -> bool {
-        let deadlines = [wait.deadline, self.outputs.io.members.deadline()];
-        let (deadline, mut at_once) = (deadlines.into_iter().flatten().min(), true);
+    async fn ready(&mut self, mut wait: Wait) -> bool {
+        wait.deadline = earlier(wait.deadline, self.outputs.io.members.deadline());
+        let mut at_once = true;
         let (engine, queues, accepting) = (&mut self.engine, &mut self.queues, wait.accepting);
         poll_fn(|context| {
             if queues.poll(
-                accepting,
-                deadline,
+                &wait,
                 |context| engine.poll_messages(accepting, context),
                 context,
             ) {

@@ -38,6 +38,7 @@ fn split(source: &str) -> Vec<String> {
         if let Some((signature, end)) = signature.take_if(ends)
             && signature.trim_end().ends_with('{')
             && !signature.contains("-> impl")
+            && !signature.contains("-> Option<impl")
         {
             let body = lines.by_ref().take_while(|it| it.trim_end() != end);
             pieces.extend([body.collect(), end + "\n"]);

@@ -58,6 +58,7 @@ const RARE: &[&str] = &[
     "a log rested",
     "a log rested while hosts vouched",
     "a copy took its word back",
+    "the end of a sync waited for the next turn",
     "a log shrank under pressure",
     "a log took back its records after a repair",
     "a log was founded again",

@@ -138,6 +138,8 @@ pub(super) trait AnyEngine {
     /// Does one iteration. Returns `true` if another one has to follow without a new input.
     fn turn(&mut self, io: &mut TurnIo<'_>) -> Result<bool, End>;
     fn wake_at(&mut self) -> Option<Instant>;
+    /// Returns `false` if the end of a sync can wait for the next turn.
+    fn awaits_sync(&self) -> bool;
     fn state(&self) -> State;
     fn configuration(&self) -> &Configuration;
     fn machine(&self) -> &AnyMachine;
@@ -230,6 +232,7 @@ impl<'a, P: Protocol> LogKind<'a> for Noted<'a, P> {
             engine: Engine::new(replica, found.durable, start.engine),
             inputs: Inputs::default(),
             leaves: false,
+            awaits_sync: true,
             observer: Observer {
                 protocol: self.protocol,
                 notes: Rc::clone(&self.notes),
@@ -255,6 +258,7 @@ struct Driven<'a, P: Protocol> {
     engine: Engine<Log<P>, AnyMachine>,
     /// `true` after [`Input::Leave`].
     leaves: bool,
+    awaits_sync: bool,
     inputs: Inputs<Message<P>, AnyMachine>,
     decoders: Decoders<Message<P>, <P::Log as ReplicatedLog>::Record>,
     observer: Observer<'a, P>,
@@ -276,7 +280,7 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
         match input {
             // Reports can be late and out of order. The engine ignores those that it knows.
             Input::Leave => self.leaves = true,
-            Input::Durable(upto) => self.inputs.durable = Some(upto),
+            Input::Durable(upto) => self.inputs.durable = self.inputs.durable.max(Some(upto)),
             Input::Notice(notice) => self.inputs.notices.push(notice),
             Input::Request(request) => self.inputs.requests.push(request),
         }
@@ -311,7 +315,17 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
         let ended = (self.engine).turn(accepting, &mut self.inputs, &mut Tap { observer, io });
         self.observer.take_commits(self.engine.replica(), io);
         io.take_applied(self.engine.replica().machine());
-        ended.map(|()| self.engine.is_busy() || self.inputs.has(self.engine.accepting(io)))
+        ended?;
+        self.awaits_sync = self.engine.awaits_sync(io);
+        let is_busy = self.engine.is_busy() || self.inputs.has(self.engine.accepting(io));
+        if io.checks_concerns && !is_busy && self.engine.has_skipped_work(io.clock()) {
+            io.outputs.push(Output::SkippedWork);
+        }
+        Ok(is_busy)
+    }
+
+    fn awaits_sync(&self) -> bool {
+        self.awaits_sync
     }
 
     fn wake_at(&mut self) -> Option<Instant> {

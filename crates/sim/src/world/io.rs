@@ -85,6 +85,8 @@ pub(super) enum Output {
     Panicked(String),
     /// The log has to shrink, because the host holds too much memory.
     Shrinks,
+    /// A concern that the turn has left out had work.
+    SkippedWork,
 }
 
 /// Meaning of a message for the checks.
@@ -131,6 +133,8 @@ pub(super) struct TurnIo<'a> {
     pub(super) memory: Memory,
     /// `false` if other logs of the host have open commands.
     pub(super) is_alone: bool,
+    /// `true` if the concerns that the turn leaves out are run afterwards, to see that they have no work.
+    pub(super) checks_concerns: bool,
     /// Members whose disks have got another id, one bit each.
     pub(super) replaced: u64,
     pub(super) workload: &'a mut dyn AnyWorkload,

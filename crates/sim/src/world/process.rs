@@ -375,6 +375,8 @@ impl<'a> World<'a> {
         if self.family == Family::Hosts {
             engine.shares = Shares::MemoryAndConnections;
             engine.has_host = self.vouches(at.host);
+            // As in the runtime, the catalog does not.
+            engine.saves_turns = engine.has_host && (at.log > 0 || self.managed.is_none());
             engine.leads_first = engine.has_host && self[at].copy.first_leader() == Some(id);
         }
         if self.is_in_memory(at.log) {

@@ -32,7 +32,14 @@ impl World<'_> {
     }
 
     pub(super) fn input(&mut self, at: At, input: Input) -> Step {
-        self.running_mut(at).engine.push(input);
+        let engine = &mut self.running_mut(at).engine;
+        let can_wait = matches!(input, Input::Durable(_)) && !engine.awaits_sync();
+        engine.push(input);
+        if can_wait {
+            self.trace
+                .mark("the end of a sync waited for the next turn");
+            return Ok(());
+        }
         self.turn(at)
     }
 
@@ -129,6 +136,8 @@ impl World<'_> {
                 budget,
             },
             is_alone,
+            // The check moves their clocks, so the other runs do without it.
+            checks_concerns: self.plan.seed % 4 == 2,
             replaced,
             workload: &mut *log.crowd.workload,
             outputs,
@@ -227,6 +236,10 @@ impl World<'_> {
             Output::Snapshot(task) => self.queue_snapshot_task(at, *task)?,
             Output::Update(update) => self.on_update(at, &update)?,
             Output::Panicked(what) => return Err(Violation::new("no assertion fails", what).into()),
+            Output::SkippedWork => {
+                let invariant = "a turn leaves out no work (M9)";
+                return Err(self.violation(at, invariant, "a concern has some").into());
+            }
             Output::Shrinks => {
                 self.trace.mark("a log shrank under pressure");
                 self.running_mut(at).own_seal = None;

@@ -72,6 +72,7 @@ pub(super) struct Outside {
     /// Number of the requests that have succeeded.
     pub(super) answers: usize,
     pub(super) is_disk_full: bool,
+    is_crowded: bool,
 }
 
 impl Io for Outside {
@@ -94,6 +95,10 @@ impl Io for Outside {
 
     fn send(&mut self, message: Outgoing<'_>) {
         self.sent.push((message.to, message.encode().to_bytes()));
+    }
+
+    fn is_alone(&self) -> bool {
+        !self.is_crowded
     }
 
     fn vouch(&mut self, now: Instant, peer: NodeId, interval: Duration) {
@@ -148,6 +153,8 @@ pub(super) struct Host {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Setup {
     pub(super) has_leases: bool,
+    /// `true` if other logs are busy on all hosts.
+    pub(super) is_crowded: bool,
     /// Host that behaves as older programs do.
     pub(super) older: Option<usize>,
 }
@@ -204,12 +211,16 @@ impl Host {
         engine.shares = Shares::MemoryAndConnections;
         engine.has_host = setup.older != Some(place);
         engine.leads_first = place == 0;
+        engine.saves_turns = true;
         let mut inputs = Inputs::default();
         inputs.notices.push(Notice::Founded);
         Self {
             engine: Engine::new(replica, Mark(0), engine),
             inputs,
-            outside: Outside::default(),
+            outside: Outside {
+                is_crowded: setup.is_crowded,
+                ..Outside::default()
+            },
             run: Life(1),
             hangs: false,
         }

@@ -1,6 +1,7 @@
 //! Costs and times of a log whose hosts vouch for it, with the default settings. Random runs cannot
 //! tell a slow recovery from a quick one.
 
+mod crowded;
 mod hosts;
 
 use quorate_core::{Change, Life, Position, ReadLevel, Ticket};

@@ -27,6 +27,7 @@ struct Last {
     measured: Option<Instant>,
     /// Arrival of the last message with an echo.
     answered: Option<Instant>,
+    shortest: Option<Duration>,
 }
 
 impl Echoes {
@@ -58,6 +59,7 @@ impl Echoes {
                 at: now,
                 measured,
                 answered: info.echo.map(|_| now).or(self.answered(from)),
+                shortest: trip.into_iter().chain(self.shortest(from)).min(),
             };
             self.last.insert(from, last);
         }
@@ -76,9 +78,19 @@ impl Echoes {
         self.trips.to(leader).min(RoundTrips::LONGEST) * 3
     }
 
+    /// Does the same for a leader that may be unknown.
+    pub(crate) fn answer_of(&self, leader: Option<NodeId>) -> Duration {
+        leader.map_or(Duration::ZERO, |leader| self.answer(leader))
+    }
+
     /// Returns the round trip to `peer`, or zero.
     pub(crate) fn trip(&self, peer: NodeId) -> Duration {
         self.trips.to(peer)
+    }
+
+    /// Returns the shortest round trip to `peer` so far. Unlike the others, it includes no queue.
+    pub(crate) fn shortest(&self, peer: NodeId) -> Option<Duration> {
+        self.last.get(&peer)?.shortest
     }
 
     /// Returns the echo for a message to `to`.

@@ -2,16 +2,119 @@
 
 use core::cmp::Reverse;
 
-use super::{Health, TransferCooldown, TransferProgress, TransferReason, Watch};
+use super::{Health, Healths, TransferCooldown, TransferProgress, TransferReason, Watch};
 use crate::replica::event::{Effect, Effects};
 use crate::replica::member::promotions::Promotions;
 use crate::replica::{Replica, ReplicaMessage};
 use crate::{
-    Epoch, Input, Instant, Mark, NodeId, Rejection, ReplicatedLog, Serial, StateMachine, Ticket,
+    Configuration, Epoch, Input, Instant, Mark, NodeId, Position, Rejection, ReplicatedLog,
+    RoleKind, Serial, StateMachine, Status, Ticket,
 };
 
 /// Number of writes in one interval beside which the twelve messages of an exchange do not matter.
 const MANY_WRITES: u32 = 32;
+
+fn priority(configuration: &Configuration, id: NodeId) -> u8 {
+    configuration.member(id).map_or(0, |member| member.priority)
+}
+
+impl Healths {
+    /// Counts a write. Returns `false` if the log has few, and its leader cannot be too slow. Only a leader that may give
+    /// way passes its `configuration`.
+    fn is_worth_exchange(&mut self, now: Instant, configuration: Option<&Configuration>) -> bool {
+        if self.writes.1 <= now {
+            self.writes = (0, now + self.config.every);
+        }
+        self.writes.0 += 1;
+        let writes = self.writes.0;
+        writes >= MANY_WRITES
+            || now < self.asked_until
+            || (writes == 1 && configuration.is_some_and(|it| self.may_be_slow(now, it)))
+    }
+
+    fn may_be_slow(&self, now: Instant, configuration: &Configuration) -> bool {
+        let mut members = configuration.members().iter();
+        self.disk.value(now, self.patience()) > Some(self.config.disk_floor)
+            || members.any(|member| self.echoes.trip(member.id) > self.config.link_floor)
+    }
+
+    /// Starts a cooldown when this member becomes the leader.
+    fn note_leadership(&mut self, now: Instant, status: &Status) {
+        let led = (status.role == RoleKind::Leader).then_some(status.epoch);
+        if self.watch.epoch == led || self.config.every.is_zero() {
+            return;
+        }
+        (self.watch.epoch, self.watch.amiss) = (led, None);
+        if led.is_some() {
+            // A pending transfer of an earlier epoch will not be answered.
+            self.watch.ordered = None;
+            self.cooldown.on_leader(now, &self.config);
+            self.next.get_or_insert(now + self.config.every);
+        }
+    }
+
+    /// Sends the measurements of the member `own` to the other voters.
+    pub(crate) fn tell<L: ReplicatedLog, S: StateMachine>(
+        &mut self,
+        now: Instant,
+        own: NodeId,
+        configuration: &Configuration,
+        out: &mut Effects<L, S>,
+    ) {
+        let (health, voters) = (self.own(now, configuration), configuration.voters());
+        self.links.retain(&voters);
+        self.told.retain(|id, _| voters.contains(id));
+        let patience = self.patience();
+        for to in voters.into_iter().filter(|id| *id != own) {
+            let parcel = ReplicaMessage::Health {
+                round: self.links.ask(now, to, patience),
+                health,
+                rest: self.cooldown.told(now),
+            };
+            out.push(Effect::Send { to, parcel });
+        }
+    }
+
+    /// Notes the measurements of a voter.
+    pub(crate) fn hear(
+        &mut self,
+        now: Instant,
+        configuration: &Configuration,
+        from: NodeId,
+        (health, rest): (Health, TransferCooldown),
+    ) {
+        if configuration.votes(from) {
+            self.told.insert(from, (health, now));
+            self.cooldown.hear(now, rest, &self.config);
+        }
+    }
+
+    /// Returns `true` if this member has not yet applied what was committed one exchange ago.
+    fn is_replaying(&mut self, now: Instant, applied: Position, committed: Position) -> bool {
+        self.unapplied.take_if(|(index, _)| *index <= applied);
+        let (_, since) = self.unapplied.get_or_insert((committed, now));
+        now.since(*since) >= self.config.every && applied < committed
+    }
+
+    /// Handles the answer to an automatic transfer. Returns `false` if `ticket` belongs to another request.
+    pub(crate) fn on_transfer_answer<L: ReplicatedLog, S: StateMachine>(
+        &mut self,
+        ticket: Ticket,
+        answer: Result<(NodeId, Epoch), Rejection>,
+        out: &mut Effects<L, S>,
+    ) -> bool {
+        let Watch { ordered, .. } = &mut self.watch;
+        let Some((_, to, why)) = ordered.take_if(|(ordered, ..)| *ordered == ticket) else {
+            return false;
+        };
+        let (to, answer) = match answer {
+            Ok((leader, epoch)) => (leader, TransferProgress::Done(epoch)),
+            Err(rejection) => (to, TransferProgress::Refused(rejection)),
+        };
+        out.push(Effect::HandOver { to, why, answer });
+        true
+    }
+}
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Returns the current measurements of this member.
@@ -26,34 +129,19 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return;
         }
         self.health.disk.on_persist(now, mark);
-        if self.health.next.is_none() && (!self.is_vouched_for() || self.is_worth_exchange(now)) {
+        if self.health.next.is_some() {
+            return;
+        }
+        let may_yield = self.leads() && !self.is_host_overloaded();
+        let configuration = may_yield.then(|| self.log.configuration());
+        if !self.is_vouched_for() || self.health.is_worth_exchange(now, configuration) {
             self.health.next = Some(now + every);
         }
     }
 
-    /// Counts a write. Returns `false` if the log has few, and its leader cannot be too slow.
-    fn is_worth_exchange(&mut self, now: Instant) -> bool {
-        let health = &mut self.health;
-        if health.writes.1 <= now {
-            health.writes = (0, now + health.config.every);
-        }
-        health.writes.0 += 1;
-        let writes = health.writes.0;
-        writes >= MANY_WRITES
-            || now < health.asked_until
-            || (writes == 1 && self.leads() && !self.is_host_overloaded() && self.may_be_slow(now))
-    }
-
-    fn may_be_slow(&self, now: Instant) -> bool {
-        let health = &self.health;
-        let mut members = self.log.configuration().members().iter();
-        health.disk.value(now, health.patience()) > Some(health.config.disk_floor)
-            || members.any(|member| health.echoes.trip(member.id) > health.config.link_floor)
-    }
-
     /// Sends the measurements to the other voters at regular intervals, and checks if another member should lead.
     pub(crate) fn tend_health(&mut self, now: Instant, out: &mut Effects<L, S>) {
-        self.note_leadership(now);
+        self.health.note_leadership(now, &self.leading.status);
         let every = self.health.config.every;
         // The preferred member may return with a program for which no host vouches.
         if self.relies_on_hosts()
@@ -67,50 +155,17 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return;
         }
         self.health.next = None;
-        let voters = self.log.configuration().voters();
-        if !voters.contains(&self.config.id) {
+        if !self.log.configuration().voters().contains(&self.config.id) {
             return;
         }
-        self.tell_health(now, &voters, out);
+        self.health
+            .tell(now, self.config.id, self.log.configuration(), out);
         let preferring = self.may_prefer();
         if self.health.disk.is_waiting() || self.health.watch.amiss.is_some() || preferring {
             self.health.next = Some(now + self.health.config.every);
         }
         if self.leads() && self.log.elects() {
             self.watch_itself(now, out);
-        }
-    }
-
-    /// Starts a cooldown when this member becomes the leader.
-    fn note_leadership(&mut self, now: Instant) {
-        let health = &mut self.health;
-        let led = (self.leading.status.role == crate::RoleKind::Leader)
-            .then_some(self.leading.status.epoch);
-        if health.config.every.is_zero() || health.watch.epoch == led {
-            return;
-        }
-        (health.watch.epoch, health.watch.amiss) = (led, None);
-        if led.is_some() {
-            // A pending transfer of an earlier epoch will not be answered.
-            health.watch.ordered = None;
-            health.cooldown.on_leader(now, &health.config);
-            health.next.get_or_insert(now + health.config.every);
-        }
-    }
-
-    pub(crate) fn tell_health(&mut self, now: Instant, voters: &[NodeId], out: &mut Effects<L, S>) {
-        let own = self.health(now);
-        let health = &mut self.health;
-        health.links.retain(voters);
-        health.told.retain(|id, _| voters.contains(id));
-        let patience = health.patience();
-        for to in voters.iter().filter(|id| **id != self.config.id) {
-            let parcel = ReplicaMessage::Health {
-                round: health.links.ask(now, *to, patience),
-                health: own,
-                rest: health.cooldown.told(now),
-            };
-            out.push(Effect::Send { to: *to, parcel });
         }
     }
 
@@ -121,17 +176,19 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         (health, rest): (Health, TransferCooldown),
         out: &mut Effects<L, S>,
     ) {
-        self.hear_health(now, from, health, rest);
+        let configuration = self.log.configuration();
+        self.health.hear(now, configuration, from, (health, rest));
         if self.leading.status.leader == Some(from) {
             self.health.asked_until = now + self.health.patience();
         }
         // An idle member asks nothing, so a question that got lost would make it look slow for ever.
-        let is_preferred = self.priority(self.config.id) > self.priority(from);
+        let is_preferred = priority(configuration, self.config.id) > priority(configuration, from);
         if is_preferred && self.health.links.is_overdue(now, self.health.patience()) {
             self.health.next.get_or_insert(now);
         }
         let mut rest = self.health.cooldown.told(now);
-        if is_preferred && self.is_replaying(now) {
+        let (applied, committed) = (self.state.applied, self.leading.status.committed);
+        if is_preferred && self.health.is_replaying(now, applied, committed) {
             // The leader sees only what this member has stored. Clients would wait for its replay.
             rest.left = rest.left.max(self.health.patience());
         }
@@ -143,54 +200,18 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         out.push(Effect::Send { to: from, parcel });
     }
 
-    /// Returns `true` if this member has not yet applied what was committed one exchange ago.
-    fn is_replaying(&mut self, now: Instant) -> bool {
-        let health = &mut self.health;
-        health
-            .unapplied
-            .take_if(|(index, _)| *index <= self.state.applied);
-        let (_, since) = health
-            .unapplied
-            .get_or_insert((self.leading.status.committed, now));
-        now.since(*since) >= health.config.every
-            && self.state.applied < self.leading.status.committed
-    }
-
-    pub(crate) fn on_health_seen(
-        &mut self,
-        now: Instant,
-        (from, round): (NodeId, Serial),
-        (health, rest): (Health, TransferCooldown),
-    ) {
-        self.health.links.on_answer(now, from, round);
-        self.hear_health(now, from, health, rest);
-    }
-
-    fn hear_health(&mut self, now: Instant, from: NodeId, health: Health, rest: TransferCooldown) {
-        if self.log.configuration().votes(from) {
-            self.health.told.insert(from, (health, now));
-            let config = self.health.config;
-            self.health.cooldown.hear(now, rest, &config);
-        }
-    }
-
     /// Returns `true` if this member is the elected leader, and a voter that may be running has a higher priority.
     fn may_prefer(&self) -> bool {
         if !self.leads() || !self.log.elects() {
             return false;
         }
-        let own = self.priority(self.config.id);
         let configuration = self.log.configuration();
+        let own = priority(configuration, self.config.id);
         configuration.members().iter().any(|member| {
             member.priority > own
                 && configuration.votes(member.id)
-                && (!self.is_vouched_for() || self.hears_follower(member.id))
+                && (!self.is_vouched_for() || self.rest.hears_follower(member.id))
         })
-    }
-
-    fn priority(&self, id: NodeId) -> u8 {
-        let member = self.log.configuration().member(id);
-        member.map_or(0, |member| member.priority)
     }
 
     /// Transfers leadership if the same reason has applied for long enough and there is no cooldown.
@@ -235,41 +256,22 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     fn successor(&self, now: Instant) -> Option<(TransferReason, NodeId)> {
         let own = self.health(now);
         let committed = self.leading.status.committed;
-        let priority = self.priority(self.config.id);
+        let priority_of = |id| priority(self.log.configuration(), id);
         let voters = self.log.configuration().voters();
         let candidates = self.peers_as_heard().into_iter().filter_map(|peer| {
             let (health, at) = *self.health.told.get(&peer.id)?;
             let lag = committed.0.saturating_sub(peer.matched.0);
             let near = lag <= Promotions::LAG_MAX && self.health.is_new(now, peer.heard);
             let fit = near && self.health.is_new(now, at) && voters.contains(&peer.id);
-            let preferred = self.priority(peer.id) > priority;
+            let preferred = priority_of(peer.id) > priority_of(self.config.id);
             let why = self.health.against(own, health, preferred && fit)?;
             fit.then_some((why, peer, health))
         });
         let best = candidates.max_by_key(|(why, peer, health)| {
             let slow = *why != TransferReason::Priority;
             let quick = (Reverse(health.disk), Reverse(health.link));
-            (slow, self.priority(peer.id), quick, Reverse(peer.id))
+            (slow, priority_of(peer.id), quick, Reverse(peer.id))
         });
         best.map(|(why, peer, _)| (why, peer.id))
-    }
-
-    /// Handles the answer to an automatic transfer. Returns `false` if `ticket` belongs to another request.
-    pub(crate) fn on_hand_over_answer(
-        &mut self,
-        ticket: Ticket,
-        answer: Result<(NodeId, Epoch), Rejection>,
-        out: &mut Effects<L, S>,
-    ) -> bool {
-        let Watch { ordered, .. } = &mut self.health.watch;
-        let Some((_, to, why)) = ordered.take_if(|(ordered, ..)| *ordered == ticket) else {
-            return false;
-        };
-        let (to, answer) = match answer {
-            Ok((leader, epoch)) => (leader, TransferProgress::Done(epoch)),
-            Err(rejection) => (to, TransferProgress::Refused(rejection)),
-        };
-        out.push(Effect::HandOver { to, why, answer });
-        true
     }
 }

@@ -207,11 +207,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let own = match report {
             Report::Reconfigured { ticket, at } => self.on_wish_answer(ticket, Ok(at), out),
             Report::Transferred { ticket, to, epoch } => {
-                self.on_hand_over_answer(ticket, Ok((to, epoch)), out)
+                self.health.on_transfer_answer(ticket, Ok((to, epoch)), out)
             }
             Report::Declined { ticket, why } => {
                 self.on_wish_answer(ticket, Err(why), out)
-                    || self.on_hand_over_answer(ticket, Err(why), out)
+                    || self.health.on_transfer_answer(ticket, Err(why), out)
             }
             _ => false,
         };

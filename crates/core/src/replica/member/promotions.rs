@@ -55,7 +55,7 @@ pub(super) fn answers(
 }
 
 /// Returns all learners with automatic promotion.
-pub(super) fn awaiting_promotion(
+pub(crate) fn awaiting_promotion(
     configuration: &Configuration,
 ) -> impl Iterator<Item = (NodeId, AutoPromotion)> {
     let learners = configuration.members().iter();

@@ -208,8 +208,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let Some(leader) = status.leader.filter(other) else {
             // Without a leader, returning members hear nothing from each other, and could not notice that they are too many.
             self.returning.again = Some(clock.now + self.config.retry_interval);
-            let voters = self.log.configuration().voters();
-            return self.tell_health(clock.now, &voters, out);
+            let configuration = self.log.configuration();
+            return self
+                .health
+                .tell(clock.now, self.config.id, configuration, out);
         };
         let attempt = self.writes.next_attempt();
         let parcel = ReplicaMessage::Forward {

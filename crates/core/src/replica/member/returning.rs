@@ -65,6 +65,15 @@ impl Returning {
         }
     }
 
+    /// Returns `true` until this member takes part, and has let go of the entries that it has salvaged.
+    pub(crate) fn is_busy(&self) -> bool {
+        let is_apart = matches!(
+            self.participation,
+            Participation::Excluded | Participation::Unproven
+        );
+        is_apart || !self.salvage.is_empty()
+    }
+
     pub(crate) fn deadline(&self) -> Option<Instant> {
         earlier(
             self.again,

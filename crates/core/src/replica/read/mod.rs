@@ -19,6 +19,7 @@ pub(crate) mod time;
 
 use self::question::{Asker, Question, ReadFrom};
 use self::time::ReadTime;
+use super::concerns::Concerns;
 use super::event::{Clock, Effect, Effects};
 use super::{ReadLevel, ReadOptions, Replica, ReplicaMessage};
 use crate::{
@@ -57,6 +58,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         out: &mut Effects<L, S>,
     ) {
         let call = call.into();
+        self.due |= Concerns::READS;
+        self.note_reader(clock.now);
         if self.failed_command().is_some() {
             return self.read_before_panic(ticket, call, out);
         }
@@ -214,8 +217,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     ) {
         let now = clock.now;
         let asker = self.asker(clock, from, question);
-        self.share_stored(from);
         let status = self.leading.status;
+        self.early_commits.share(from, &status, &self.log);
         // Since the read began, both members were still in this epoch. They are a quorum, so no
         // later leader had been elected by then.
         if question.follows == Some(status.epoch) && self.log.stored_with(from).is_some() {

@@ -504,6 +504,12 @@ impl Reads {
         self.rounds.iter().any(is_answered)
     }
 
+    /// Returns `true` while a round is under way, or is to begin.
+    pub(crate) fn is_busy(&self) -> bool {
+        let is_behind = self.catches_up && !self.freshness.restored;
+        self.open > 0 || !self.rounds.is_empty() || self.gathering.probe || is_behind
+    }
+
     /// Returns the number of pending reads.
     pub(crate) const fn open(&self) -> usize {
         self.open

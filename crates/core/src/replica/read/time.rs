@@ -139,6 +139,11 @@ impl ReadTime {
         fits
     }
 
+    /// Returns `true` while a leader holds questions back, or would do so.
+    pub(crate) fn holds_questions(&self) -> bool {
+        self.takeover.is_some() || self.has_postponed()
+    }
+
     pub(crate) fn has_postponed(&self) -> bool {
         !self.postponed.is_empty()
     }

@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 
-use super::vouched::{Need, PERIOD, Word, facts_for};
+use super::vouched::{Need, PERIOD, Vouched, Word, facts_for};
 use crate::replica::Replica;
 use crate::replica::event::Effects;
 use crate::{Instant, NodeId, Relation, ReplicatedLog, StateMachine};
@@ -13,13 +13,14 @@ use crate::{Instant, NodeId, Relation, ReplicatedLog, StateMachine};
 /// Time by which the heartbeat of a resting leader may be late.
 const SLACK: Duration = Duration::from_millis(400);
 
-impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
-    pub(super) fn word_of_leader(&self) -> Option<(NodeId, Word)> {
-        let leader = self.leading.status.leader?;
-        let word = self.rest.vouched.peers.get(&leader)?;
-        (word.relation == Some(Relation::Leads)).then_some((leader, *word))
+impl Vouched {
+    pub(super) fn word_of_leader(&self, leader: Option<NodeId>) -> Option<(NodeId, Word)> {
+        let word = self.peers.get(&leader?)?;
+        leader.zip((word.relation == Some(Relation::Leads)).then_some(*word))
     }
+}
 
+impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     pub(super) fn need_of_follower(
         &mut self,
         now: Instant,
@@ -27,12 +28,13 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         patience: Duration,
         out: &mut Effects<L, S>,
     ) -> Need {
-        let Some((leader, word)) = self.word_of_leader() else {
+        let Some((leader, word)) = self.rest.vouched.word_of_leader(self.leading.status.leader)
+        else {
             return Need::Tick;
         };
         let status = self.leading.status;
         let awaits_commit = status.committed < status.last;
-        let has_work = has_work || awaits_commit || status.durable < status.last;
+        let has_work = has_work || status.durable < status.last;
         let mut due = word.arrived + PERIOD + SLACK + self.rest.vouched.lateness / 2;
         if awaits_commit {
             // A leader that still waits for a quorum sends a heartbeat before that.
@@ -45,10 +47,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             out.push(facts_for(leader));
         }
         if word.is_silent {
-            return self.need_in_silence(now, has_work, word.heard);
+            return self.need_in_silence(now, has_work || awaits_commit, word.heard);
         }
         vouched.ask_at = Some(due.max(vouched.sent_at + patience));
-        if has_work {
+        // The leader may hold the commit back for longer than an election timeout.
+        if has_work || (awaits_commit && !self.crowd.can_wait(now)) {
             Need::Work
         } else {
             Need::Rest(vouched.end_of(&word))

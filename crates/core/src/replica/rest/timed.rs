@@ -142,7 +142,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             _ if self.rest.after.is_none() => {}
             Input::Tick | Input::Receive { .. } => self.repeat_heartbeats(now, out),
             _ => {
-                self.stay_awake_for(now, input);
+                self.rest.vouched.stay_awake_for(now, input);
                 self.end_rest(now, true, out);
             }
         }

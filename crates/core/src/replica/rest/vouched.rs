@@ -95,6 +95,20 @@ impl Vouched {
     pub(super) fn end_of(&self, word: &Word) -> Instant {
         word.arrived + VALID + self.lateness
     }
+
+    fn tell_peers<L: ReplicatedLog, S: StateMachine>(&self, out: &mut Effects<L, S>) {
+        let peers = self.peers.iter();
+        let relying = peers.filter(|(_, word)| word.relation.is_some());
+        out.extend(relying.map(|(peer, _)| facts_for(*peer)));
+    }
+
+    /// Keeps the log ticking after an input that may start timers without adding an entry.
+    pub(super) fn stay_awake_for<M>(&mut self, now: Instant, input: &Input<M>) {
+        use Input::{Direct, Promote, Transfer};
+        if matches!(input, Direct { .. } | Promote { .. } | Transfer { .. }) {
+            self.awake_until = now + AWAKE;
+        }
+    }
 }
 
 /// Last word of a peer.
@@ -297,14 +311,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
     }
 
-    /// Keeps the log ticking after an input that may start timers without adding an entry.
-    pub(crate) fn stay_awake_for(&mut self, now: Instant, input: &Input<L::Message>) {
-        use Input::{Direct, Promote, Transfer};
-        if matches!(input, Direct { .. } | Promote { .. } | Transfer { .. }) {
-            self.rest.vouched.awake_until = now + AWAKE;
-        }
-    }
-
     /// Keeps the heartbeats going that renew a lease, because a read has asked for it.
     pub(crate) fn keep_lease(&mut self, now: Instant) {
         if self.rest.vouched.has_leases {
@@ -323,13 +329,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Takes the word of this member back, because it ends.
     pub(crate) fn take_leave(&mut self, out: &mut Effects<L, S>) {
         self.rest.vouched.has_host = false;
-        self.tell_peers(out);
-    }
-
-    fn tell_peers(&self, out: &mut Effects<L, S>) {
-        let peers = self.rest.vouched.peers.iter();
-        let relying = peers.filter(|(_, word)| word.relation.is_some());
-        out.extend(relying.map(|(peer, _)| facts_for(*peer)));
+        self.rest.vouched.tell_peers(out);
     }
 
     /// Returns the time at which this member has something to tell.
@@ -351,7 +351,13 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         };
         self.follow_leadership(out);
         if self.expects_no_write() {
-            self.send_notices(out);
+            let committed = self.leading.status.committed;
+            self.notices.release_short(|to, message| {
+                if self.early_commits.told(to) < committed {
+                    let parcel = ReplicaMessage::Log(message);
+                    out.push(Effect::Send { to, parcel });
+                }
+            });
         }
         let given = self.is_fit().then_some(interval);
         let has_changed = core::mem::replace(&mut self.rest.vouched.interval, given) != given;
@@ -359,7 +365,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             let mut peers = self.rest.vouched.peers.values();
             given.is_some() && peers.all(|word| word.relation.is_some())
         } else {
-            self.word_of_leader().is_some()
+            let leader = self.leading.status.leader;
+            self.rest.vouched.word_of_leader(leader).is_some()
         };
         if core::mem::replace(&mut self.rest.vouched.is_in_force, is_in_force) != is_in_force {
             self.rest.timed.forget_peers();
@@ -413,7 +420,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if core::mem::replace(&mut self.rest.vouched.led, led) != led {
             self.rest.vouched.awake_until = Instant::ZERO;
             if self.rest.vouched.is_in_force {
-                self.tell_peers(out);
+                self.rest.vouched.tell_peers(out);
             }
         }
     }

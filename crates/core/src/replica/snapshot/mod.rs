@@ -29,7 +29,7 @@ use self::schedule::SnapshotContent;
 use super::Replica;
 use super::event::{Effect, Effects};
 use super::state::State;
-use crate::{Epoch, Input, Instant, Position, ReplicatedLog, SnapshotMeta, StateMachine, Status};
+use crate::{Epoch, Input, Instant, Position, ReplicatedLog, SnapshotMeta, StateMachine};
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Takes a snapshot if one is due.
@@ -183,9 +183,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// It may have no room for further entries, so it must not wait until more is applied. This happens after a start
     /// between a snapshot and the record of the compaction, and after snapshots have failed for a while.
     pub(crate) fn relieve(&mut self, now: Instant, out: &mut Effects<L, S>) {
-        let most = self.config.budget.log / 4 * 3;
-        let full = |status: Status| status.bytes > most;
-        if !full(self.leading.status) || self.condition.is_loading() {
+        if !self.is_log_nearly_full() || self.condition.is_loading() {
             return;
         }
         let newest = self.snapshots.newest();
@@ -194,9 +192,13 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.compact(now, (self.snapshots.covered(), newest), out);
         }
         // The newest snapshot may end within a run of entries that the log can only drop as a whole.
-        if full(self.leading.status) {
+        if self.is_log_nearly_full() {
             self.snapshots.hasten(self.state.applied);
         }
+    }
+
+    pub(super) const fn is_log_nearly_full(&self) -> bool {
+        self.leading.status.bytes > self.config.budget.log / 4 * 3
     }
 
     /// Frees the entries that the newest snapshot includes, because other logs need the memory. Requests another snapshot if

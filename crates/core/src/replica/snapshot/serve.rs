@@ -2,7 +2,7 @@
 //!
 //! 1. Another member asks who has a snapshot (`on_seek`), and then for one piece after another (`on_chunk_request`).
 //! 2. `send_queue` limits how many members are served at once, and how fast.
-//! 3. The driver reads the piece from disk (`serve`), and it is sent (`on_chunk_read`).
+//! 3. The driver reads the piece from disk (`read_chunks`), and it is sent (`on_chunk_read`).
 
 use alloc::vec::Vec;
 
@@ -12,13 +12,38 @@ use super::entries::holds_entries;
 use super::image::is_in_place;
 use super::joined::is_joined;
 use super::missing::is_question;
-use super::send_queue::Asked;
+use super::send_queue::{Asked, Serving};
 use crate::replica::event::{Effect, Effects};
 use crate::replica::{Replica, ReplicaMessage};
 use crate::{
     Batch, CommandId, Input, Instant, NodeId, PeerStatus, Position, ReplicatedLog, SnapshotMeta,
     StateMachine,
 };
+
+impl Serving {
+    /// Reads the chunks that may be sent now.
+    pub(crate) fn read_chunks<L: ReplicatedLog, S: StateMachine>(
+        &mut self,
+        now: Instant,
+        out: &mut Effects<L, S>,
+    ) {
+        while let Some(asked) = self.next(now) {
+            let Asked {
+                to,
+                snapshot,
+                offset,
+                length,
+                ..
+            } = asked;
+            out.push(Effect::ReadChunk {
+                to,
+                snapshot,
+                offset,
+                length,
+            });
+        }
+    }
+}
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Returns the progress of the other members, if this one leads.
@@ -63,26 +88,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return self.on_entries_request(&asked, out);
         }
         self.serving.ask(now, asked);
-        self.serve(now, out);
-    }
-
-    /// Reads the chunks that may be sent now.
-    pub(crate) fn serve(&mut self, now: Instant, out: &mut Effects<L, S>) {
-        while let Some(asked) = self.serving.next(now) {
-            let Asked {
-                to,
-                snapshot,
-                offset,
-                length,
-                ..
-            } = asked;
-            out.push(Effect::ReadChunk {
-                to,
-                snapshot,
-                offset,
-                length,
-            });
-        }
+        self.serving.read_chunks(now, out);
     }
 
     /// Sends a chunk that was read from disk. `data` is `None` if the snapshot is deleted or damaged.

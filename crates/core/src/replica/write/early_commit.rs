@@ -12,9 +12,11 @@
 use alloc::collections::BTreeSet;
 
 use crate::parts::MemberMap;
+use crate::replica::ReplicaMessage;
 use crate::replica::event::{Effect, Effects};
-use crate::replica::{Replica, ReplicaMessage};
-use crate::{NodeId, Position, ReplicatedLog, SenderInfo, Serial, StateMachine};
+use crate::{
+    Epoch, Message, NodeId, Position, ReplicatedLog, SenderInfo, Serial, StateMachine, Status,
+};
 
 /// The leader's knowledge of the followers that commit early.
 #[derive(Debug, Default)]
@@ -64,13 +66,16 @@ impl EarlyCommits {
         let told = self.followers.values().map(|follower| follower.told);
         told.max().unwrap_or(Position::ZERO)
     }
-}
 
-impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
-    /// Tells followers that wait for their commands how far this leader's disk is.
-    pub(crate) fn announce_stored(&mut self, out: &mut Effects<L, S>) {
-        let EarlyCommits { able, followers } = &mut self.early_commits;
-        let status = &self.leading.status;
+    /// Tells followers that wait for their commands how far the disk of this leader is.
+    pub(crate) fn announce<L: ReplicatedLog, S: StateMachine>(
+        &mut self,
+        own: NodeId,
+        status: &Status,
+        log: &L,
+        out: &mut Effects<L, S>,
+    ) {
+        let Self { able, followers } = self;
         for (&to, follower) in followers.iter_mut() {
             if core::mem::take(&mut follower.has_forwarded) {
                 follower.awaited = status.last;
@@ -80,11 +85,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 continue;
             }
             // An older member would wait for a read index that a new leader may never reach.
-            let mut members = self.log.configuration().members().iter();
-            if !members.all(|member| member.id == self.config.id || able.contains(&member.id)) {
+            let mut members = log.configuration().members().iter();
+            if !members.all(|member| member.id == own || able.contains(&member.id)) {
                 continue;
             }
-            if let Some(stored) = self.log.stored_with(to).filter(|stored| *stored > known) {
+            if let Some(stored) = log.stored_with(to).filter(|stored| *stored > known) {
                 follower.told = stored.min(follower.awaited);
                 // Messages never change their format, so the fact travels with an answer to no question.
                 let parcel = ReplicaMessage::ReadFrom {
@@ -98,25 +103,25 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Lets `follower` commit what others may have committed, because its read waits for that.
-    pub(crate) fn share_stored(&mut self, follower: NodeId) {
-        let highest = self.early_commits.highest();
-        if highest > self.leading.status.committed && self.log.stored_with(follower).is_some() {
-            let follower = self.early_commits.followers.get_or_default(follower);
-            follower.told = highest;
+    pub(crate) fn share(&mut self, follower: NodeId, status: &Status, log: &impl ReplicatedLog) {
+        let highest = self.highest();
+        if highest > status.committed && log.stored_with(follower).is_some() {
+            self.followers.get_or_default(follower).told = highest;
         }
     }
 
     /// Adds the facts that let the receiver of `parcel` save a round trip.
-    pub(crate) fn describe_early_commit(
+    pub(crate) fn describe(
         &self,
+        epoch: Epoch,
         to: NodeId,
-        parcel: &ReplicaMessage<L::Message>,
+        parcel: &ReplicaMessage<impl Message>,
         info: &mut SenderInfo,
     ) {
         info.commits_early = parcel.heartbeat_kind().is_some();
         if let ReplicaMessage::ReadFrom { .. } = parcel {
-            let told = Some(self.early_commits.told(to)).filter(|told| *told > Position::ZERO);
-            info.stored = told.map(|told| (self.leading.status.epoch, told));
+            let told = Some(self.told(to)).filter(|told| *told > Position::ZERO);
+            info.stored = told.map(|told| (epoch, told));
         }
     }
 }

@@ -14,7 +14,9 @@ use super::intake::{Intake, Size};
 use crate::replica::Replica;
 use crate::replica::event::{Clock, Effects};
 use crate::time::earlier;
-use crate::{Batch, Epoch, Instant, NodeId, Position, Rejection, ReplicatedLog, StateMachine};
+use crate::{
+    Batch, Epoch, Instant, NodeId, Position, Rejection, ReplicatedLog, StateMachine, Status,
+};
 
 /// Part of the request timeout for which a batch may wait, and by which its member may lag.
 const TIMEOUT_PART: u32 = 8;
@@ -41,6 +43,28 @@ pub(crate) struct Forwards {
 }
 
 impl Forwards {
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    /// Records the commit index if a sample is due. Returns the time of the next one.
+    fn sample(&mut self, now: Instant, status: &Status, request_timeout: Duration) -> Instant {
+        if core::mem::replace(&mut self.epoch, status.epoch) != status.epoch {
+            // A new leader does not know yet what the others have.
+            self.commits.clear();
+        }
+        let step = (request_timeout / SAMPLES).max(Duration::from_millis(1));
+        let next = self.commits.back().map(|(at, _)| *at + step);
+        next.filter(|next| *next > now).unwrap_or_else(|| {
+            if self.commits.len() >= SAMPLES as usize {
+                self.commits.pop_front();
+            }
+            self.commits.push_back((now, status.committed));
+            self.lagging = None;
+            now + step
+        })
+    }
+
     /// Returns `true` if a batch waits for the window.
     pub(super) const fn is_limited(&self) -> bool {
         self.limited.is_some()
@@ -96,7 +120,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Offers the waiting batches whose way is free, and refuses those that have waited too long.
     pub(super) fn release_forwards(&mut self, clock: Clock, out: &mut Effects<L, S>) {
         let now = clock.now;
-        let next_sample = self.sample_commits(now);
+        let (status, timeout) = (&self.leading.status, self.config.request_timeout);
+        let next_sample = self.writes.forwards.sample(now, status, timeout);
         let due = (self.writes.forwards).deadline(|size| self.writes.has_room_for_forwards(size));
         if due.is_none_or(|due| due > now) {
             return;
@@ -142,25 +167,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             origins.contains(label.origin, label.life, sequence)
         };
         self.writes.intake.is_proposed(batch) || (0..batch.len()).all(is_applied)
-    }
-
-    /// Records the commit index if a sample is due. Returns the time of the next one.
-    fn sample_commits(&mut self, now: Instant) -> Instant {
-        let (status, forwards) = (&self.leading.status, &mut self.writes.forwards);
-        if core::mem::replace(&mut forwards.epoch, status.epoch) != status.epoch {
-            // A new leader does not know yet what the others have.
-            forwards.commits.clear();
-        }
-        let step = (self.config.request_timeout / SAMPLES).max(Duration::from_millis(1));
-        let next = forwards.commits.back().map(|(at, _)| *at + step);
-        next.filter(|next| *next > now).unwrap_or_else(|| {
-            if forwards.commits.len() >= SAMPLES as usize {
-                forwards.commits.pop_front();
-            }
-            forwards.commits.push_back((now, status.committed));
-            forwards.lagging = None;
-            now + step
-        })
     }
 
     /// Returns `true` if a member lacks entries that were committed longer ago than its distance explains.

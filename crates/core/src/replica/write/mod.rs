@@ -30,6 +30,7 @@ pub(crate) mod versions;
 use bytes::Bytes;
 
 use self::intake::Forward;
+use super::concerns::Concerns;
 use super::event::{Clock, Effect, Effects};
 use super::{Replica, ReplicaMessage, RequestError};
 use crate::{
@@ -135,6 +136,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         {
             return Err(refusal);
         }
+        self.due |= Concerns::WRITES;
         self.writes.submit(clock.now, ticket, call, command)
     }
 
@@ -222,7 +224,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 self.writes
                     .intake
                     .on_proposed(clock.now, Forward::of(batch));
-                self.early_commits.on_forward(proposal.from);
+                if !self.leads_near_voters() {
+                    self.early_commits.on_forward(proposal.from);
+                }
             }
             refused
         };
@@ -273,10 +277,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         // The log may commit the batch in this step.
         self.time.reads.on_proposed(now, time, commands);
         let weight = batch.weight();
+        let is_first = self.leading.status.committed == self.leading.status.last;
         let rejected = self.feed(now, Input::Propose { ticket, batch }, out);
         if rejected.is_some() {
             self.time.reads.on_rejected(now, commands);
         } else {
+            self.crowd.awaits_first_answer |= is_first && self.leads_near_voters();
             self.disks.on_proposed(weight);
             self.reserve.on_taken(weight);
             self.throttle.on_proposed(now, weight);

@@ -1,41 +1,97 @@
-//! Delays commit notifications by up to 1 ms, because the next message to the same follower usually carries the commit
-//! index.
+//! Delays commit notifications, because the next message to the same follower usually carries the commit index.
+//!
+//! The delay is 1 ms, or 300 ms for a follower that [can wait](crate::SenderInfo::can_wait) while commands follow each other
+//! within that time. Members with a client that waits for the commit are notified at once.
 
 use core::time::Duration;
 
-use alloc::vec::Vec;
+use crate::parts::MemberMap;
+use crate::time::earliest;
+use crate::{Batch, CommitInfo, Instant, Message, NodeId};
 
-use crate::{CommitInfo, Instant, Message, NodeId};
-
-/// Longest delay of a notification. Members with a client that waits for the commit are notified at once.
+/// Longest delay of a notification, and that for a follower that can wait.
 const PATIENCE: Duration = Duration::from_millis(1);
+const LONG_PATIENCE: Duration = Duration::from_millis(300);
+/// Time after which such a follower gets a notification anyway. Entries travel without the facts of their sender, so the
+/// leader's word would run out.
+const FACTS_EVERY: Duration = Duration::from_millis(2500);
 
-/// Delayed messages with [`CommitInfo::Only`], at most one for each member, and members that must not wait.
+/// Delayed messages with [`CommitInfo::Only`], at most one for each member.
 #[derive(Debug)]
 pub(crate) struct Notices<M> {
-    waiting: Vec<(NodeId, M)>,
-    /// Time at which the delayed messages are sent.
+    followers: MemberMap<Follower<M>>,
+    /// Time at which the first delayed message is sent.
     due: Option<Instant>,
-    /// Members whose clients' commands were committed and that have not been notified since.
-    owed: Vec<NodeId>,
+    /// Time of the last commit, if that was of commands while a follower could wait.
+    committed_at: Option<Instant>,
+    /// `true` if that has closely followed another, so that a further one is likely.
+    expects_commands: bool,
+}
+
+#[derive(Debug)]
+struct Follower<M> {
+    delayed: Option<Delayed<M>>,
+    /// `true` if commands of its clients were committed, and it has not been notified since.
+    is_owed: bool,
+    /// Time until which its notifications get the long delay, if it has said that it can wait.
+    waits_until: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Delayed<M> {
+    message: M,
+    due: Instant,
+    is_long: bool,
 }
 
 impl<M> Default for Notices<M> {
     fn default() -> Self {
         Self {
-            waiting: Vec::new(),
+            followers: MemberMap::new(),
             due: None,
-            owed: Vec::new(),
+            committed_at: None,
+            expects_commands: false,
+        }
+    }
+}
+
+impl<M> Default for Follower<M> {
+    fn default() -> Self {
+        Self {
+            delayed: None,
+            is_owed: false,
+            waits_until: None,
         }
     }
 }
 
 impl<M: Message> Notices<M> {
+    /// Records that a batch is committed.
+    pub(crate) fn on_committed(&mut self, now: Instant, batch: &Batch) {
+        let mut followers = self.followers.values();
+        let counts =
+            batch.is_of_clients() && followers.any(|follower| follower.waits_until.is_some());
+        let before = core::mem::replace(&mut self.committed_at, counts.then_some(now));
+        self.expects_commands = counts && before.is_some_and(|at| now.since(at) < LONG_PATIENCE);
+    }
+
     /// Records that a command of one of this member's clients is committed.
-    pub(crate) fn on_committed(&mut self, origin: NodeId) {
-        if !self.owed.contains(&origin) {
-            self.owed.push(origin);
+    pub(crate) fn owe(&mut self, origin: NodeId) {
+        self.followers.get_or_default(origin).is_owed = true;
+    }
+
+    /// Notes whether a member `can_wait`. Returns the message that it can wait for no longer.
+    pub(crate) fn on_sender(&mut self, from: NodeId, can_wait: bool) -> Option<M> {
+        if can_wait {
+            let follower = self.followers.get_or_default(from);
+            follower.waits_until.get_or_insert(Instant::ZERO);
+            return None;
         }
+        let follower = self.followers.get_mut(&from)?;
+        follower.waits_until = None;
+        let delayed = follower.delayed.take_if(|delayed| delayed.is_long)?;
+        self.renew_deadline();
+        Some(delayed.message)
     }
 
     /// Passes a message of the log to `leave` now, or delays it. The order of messages stays the same.
@@ -48,45 +104,82 @@ impl<M: Message> Notices<M> {
         {
             leave(before);
         }
-        let owed = news != CommitInfo::Nothing && self.settle(to);
-        if news == CommitInfo::Only && !owed {
-            self.due.get_or_insert(now + PATIENCE);
-            self.waiting.push((to, message));
-        } else {
-            leave(message);
+        if news == CommitInfo::Nothing {
+            return leave(message);
         }
+        let follower = self.followers.get_or_default(to);
+        let is_owed = core::mem::take(&mut follower.is_owed);
+        let may_delay = news == CommitInfo::Only && !is_owed;
+        let has_fresh_facts = follower.waits_until.is_some_and(|until| now < until);
+        if may_delay && self.expects_commands && has_fresh_facts {
+            return self.delay(to, message, now + LONG_PATIENCE, true);
+        }
+        // The short delay could end with the next entries, which have no facts.
+        if may_delay && (follower.waits_until.is_none() || has_fresh_facts) {
+            let due = self.first_short_due().unwrap_or(now + PATIENCE);
+            return self.delay(to, message, due, false);
+        }
+        if let Some(until) = follower.waits_until.as_mut().filter(|_| !message.is_bulk()) {
+            *until = now + FACTS_EVERY;
+        }
+        leave(message);
     }
 
     /// Removes and returns the delayed message for a member.
     pub(crate) fn take(&mut self, to: NodeId) -> Option<M> {
-        let at = self.waiting.iter().position(|(member, _)| *member == to)?;
-        let (_, message) = self.waiting.swap_remove(at);
-        if self.waiting.is_empty() {
-            self.due = None;
-        }
-        Some(message)
+        self.due?;
+        let delayed = self.followers.get_mut(&to)?.delayed.take()?;
+        self.renew_deadline();
+        Some(delayed.message)
     }
 
-    /// Removes and returns all messages that have been delayed long enough.
-    pub(crate) fn overdue(&mut self, now: Instant) -> impl Iterator<Item = (NodeId, M)> {
-        let due = self.due.take_if(|due| *due <= now);
-        let until = due.map_or(0, |_| self.waiting.len());
-        self.waiting.drain(..until)
+    /// Passes all messages to `leave` that have been delayed long enough.
+    pub(crate) fn release_overdue(&mut self, now: Instant, leave: impl FnMut(NodeId, M)) {
+        self.release(|delayed| delayed.due <= now, leave);
     }
 
-    /// Removes and returns all delayed messages.
-    pub(crate) fn take_all(&mut self) -> impl Iterator<Item = (NodeId, M)> {
-        self.due = None;
-        self.waiting.drain(..)
+    /// Passes all messages to `leave` that have the short delay.
+    pub(crate) fn release_short(&mut self, leave: impl FnMut(NodeId, M)) {
+        self.release(|delayed| !delayed.is_long, leave);
     }
 
     pub(crate) const fn deadline(&self) -> Option<Instant> {
         self.due
     }
 
-    /// Records that a member is notified now. Returns `true` if a client there waits for it.
-    fn settle(&mut self, to: NodeId) -> bool {
-        let at = self.owed.iter().position(|member| *member == to);
-        at.map(|at| self.owed.swap_remove(at)).is_some()
+    fn delay(&mut self, to: NodeId, message: M, due: Instant, is_long: bool) {
+        self.followers.get_or_default(to).delayed = Some(Delayed {
+            message,
+            due,
+            is_long,
+        });
+        self.renew_deadline();
+    }
+
+    fn release(&mut self, is_due: impl Fn(&Delayed<M>) -> bool, mut leave: impl FnMut(NodeId, M)) {
+        if self.due.is_none() {
+            return;
+        }
+        for (to, follower) in self.followers.iter_mut() {
+            if let Some(delayed) = follower.delayed.take_if(|delayed| is_due(delayed)) {
+                leave(*to, delayed.message);
+            }
+        }
+        self.renew_deadline();
+    }
+
+    fn all_delayed(&self) -> impl Iterator<Item = &Delayed<M>> {
+        let followers = self.followers.values();
+        followers.filter_map(|follower| follower.delayed.as_ref())
+    }
+
+    /// Messages with the short delay leave together.
+    fn first_short_due(&self) -> Option<Instant> {
+        let mut all = self.all_delayed();
+        Some(all.find(|delayed| !delayed.is_long)?.due)
+    }
+
+    fn renew_deadline(&mut self) {
+        self.due = earliest(self.all_delayed().map(|delayed| Some(delayed.due)));
     }
 }

@@ -297,6 +297,10 @@ impl Stops {
         further.push((copy, stop));
     }
 
+    pub(super) fn has_fences(&self) -> bool {
+        !lock(&self.state).record.fences.is_empty()
+    }
+
     /// Ends the start, lifts fences, and forgets what concerns no copy any more. It follows each
     /// turn of the keeper.
     pub(super) fn follow(self: &Arc<Self>, driver: &Driver<Typed>, health: &Health) {

@@ -250,6 +250,13 @@ impl World<'_> {
                 driver.keeper.pause(),
             ),
         };
+        // The check moves the clocks of the copies, so the other runs do without it.
+        if !is_short && self.plan.seed % 4 == 2 {
+            let driver = self.driver(host);
+            let checked = driver.keeper.check_last_turn(&driver.local);
+            let invariant = "a full round of a keeper finds nothing more (G18)";
+            checked.map_err(|why| self.violation(At::only(host), invariant, &why))?;
+        }
         self.wake_keeper(host, pause);
         // The other logs follow the catalog in the next full turn.
         if !is_short {

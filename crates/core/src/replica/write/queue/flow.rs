@@ -68,6 +68,11 @@ impl Writes {
         }
     }
 
+    /// Returns `true` while commands or forwarded batches wait.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.commands > 0 || !self.queue.is_empty() || !self.forwards.is_empty()
+    }
+
     /// Returns the time of the next expiry, batch or retry. Without a leader there are no retries.
     pub(crate) fn deadline(&self, led: bool) -> Option<Instant> {
         let mut first = Earliest::NONE;

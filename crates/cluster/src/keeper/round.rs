@@ -1,0 +1,283 @@
+//! The copies that a turn looks at.
+//!
+//! A copy is *settled* if its last turn has found nothing amiss, has done nothing, and has left no
+//! clock running. Another turn would do the same. So it gets none until its state changes, or a
+//! report on its log, or anything that concerns all copies. A full round every 10 s bounds the harm
+//! of a change that this misses.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_core::{
+    Configuration, Instant, NodeId, Position, ReplicationMode, SealProof, SealStatus, Status,
+    Timestamp,
+};
+
+use super::Keeper;
+use super::copies::Kept;
+use crate::catalog::{Catalog, CopyId, Log};
+use crate::driver::{CopyState, Local};
+use crate::report::{Pace, Phase};
+use crate::view::Trouble;
+use crate::view::thresholds::{LINK_CUT, SILENCE};
+
+/// Longest time between two turns that look at all copies.
+const FULL_ROUND_EVERY: Duration = Duration::from_secs(10);
+
+/// Copies of one turn.
+pub(super) struct Round {
+    /// In the order of the catalog.
+    pub(super) copies: Vec<CopyId>,
+    pub(super) is_full: bool,
+}
+
+/// Knowledge of the keeper about its next round.
+#[derive(Debug, Default)]
+pub(super) struct Rounds {
+    /// As of the last turn. `None` if the next round has to be full.
+    surroundings: Option<Surroundings>,
+    next_full: Instant,
+    last_turn: Instant,
+    /// Copies that are not settled, and those on whose logs there are news.
+    due: BTreeSet<CopyId>,
+    /// `true` if the last turn has found nothing but the progress of copies that are well.
+    was_uneventful: bool,
+}
+
+/// Facts that concern all copies, and come with no report.
+#[derive(Debug, PartialEq)]
+struct Surroundings {
+    catalog: Arc<Catalog>,
+    configuration: Arc<Configuration>,
+    obeys: u64,
+    phase: Phase,
+    /// Whether the catalog is confirmed, this host is informed, it is superseded, and its disk hangs.
+    own: [bool; 4],
+    /// Whether the link to each host is cut, it is silent, and it lacks the catalog.
+    hosts: Vec<(NodeId, [bool; 3])>,
+}
+
+/// All that can change in the state of a copy without troubles.
+#[derive(Debug, PartialEq)]
+pub(super) struct Glance {
+    status: Status,
+    applied: Position,
+    configuration: Arc<Configuration>,
+    history: Option<u64>,
+    version: u16,
+    mode: Option<ReplicationMode>,
+    sizes: [u64; 2],
+    sealing: SealStatus,
+    archive: Option<(Position, Timestamp, Duration)>,
+}
+
+impl Glance {
+    /// Returns `None` if anything is amiss, or under way.
+    fn of(copy: &CopyState) -> Option<Self> {
+        let state = copy.log.as_ref().filter(|_| copy.is_open)?;
+        let facts = &state.copy;
+        let is_amiss = copy.failure.is_some()
+            || state.is_full
+            || state.awaits_catalog
+            || state.hint.is_some()
+            || state.status.leader.is_none()
+            || facts.unsaved.is_some()
+            || facts.undecided_since.is_some()
+            || facts.is_unconfirmed
+            || facts.is_gaining_voters
+            || facts.sealing.proof != SealProof::Unwanted
+            || !Trouble::all_of(state).is_empty();
+        let archive = facts.archive.as_deref();
+        (!is_amiss).then(|| Self {
+            status: state.status,
+            applied: state.applied,
+            configuration: Arc::clone(&state.configuration),
+            history: state.history,
+            version: state.version,
+            mode: state.mode,
+            sizes: [state.snapshot_bytes, facts.bytes],
+            sealing: facts.sealing,
+            archive: archive.map(|archive| (archive.position, archive.time, archive.behind)),
+        })
+    }
+}
+
+impl Kept {
+    /// Returns `true` if the turn has found nothing to do for the copy, and it is live.
+    fn is_well(&self, log: Option<&Log>) -> bool {
+        let progress = &self.progress;
+        let is_in_place = |log: &Log| {
+            log.change.is_none() && log.leaving.is_empty() && log.wanted_policy.is_none()
+        };
+        !(self.is_busy || self.has_work)
+            && self.is_whole
+            && self.failed_since.is_none()
+            && self.orphan_since.is_none()
+            && (progress.serves && progress.applies && progress.pace == Pace::Live)
+            && self.noted.notes.troubles.0.is_empty()
+            && log.is_none_or(is_in_place)
+    }
+}
+
+impl Keeper {
+    /// Returns `false` if the next turn needs the state of a copy only if that has changed.
+    #[doc(hidden)]
+    pub fn needs_state(&self, now: Instant, copy: CopyId) -> bool {
+        copy == CopyId::CATALOG || now >= self.rounds.next_full || self.rounds.due.contains(&copy)
+    }
+
+    /// Returns `true` if the last turn has changed nothing about which copies serve, and where.
+    #[doc(hidden)]
+    pub const fn was_uneventful(&self) -> bool {
+        self.rounds.was_uneventful
+    }
+
+    /// Passes what has changed in the reports on to the next round, the planner and the view.
+    pub(super) fn take_news(&mut self) {
+        let news = self.heard.take_news();
+        if news.of_hosts {
+            self.rounds.surroundings = None;
+        }
+        if news.of_hosts || !news.copies.is_empty() {
+            self.rounds.was_uneventful = false;
+            self.planner
+                .iter_mut()
+                .for_each(crate::planner::Planner::wake);
+            self.judgement.on_news(news.of_hosts, &news.copies);
+        }
+        self.rounds.due.extend(news.copies);
+        self.rounds.due.extend(news.progressed);
+    }
+
+    /// Returns the copies of this turn.
+    pub(super) fn begin_round(&mut self, local: &Local) -> Round {
+        self.rounds.was_uneventful = true;
+        self.take_news();
+        let (now, surroundings) = (self.now(), self.surroundings());
+        let is_full = self.rounds.surroundings.as_ref() != Some(&surroundings)
+            || now >= self.rounds.next_full
+            || self.phase != Phase::Running;
+        self.rounds.surroundings = Some(surroundings);
+        let mut due = std::mem::take(&mut self.rounds.due);
+        if is_full {
+            self.rounds.next_full = now + FULL_ROUND_EVERY;
+            self.rounds.was_uneventful = false;
+            self.planner
+                .iter_mut()
+                .for_each(crate::planner::Planner::wake);
+            self.judgement.on_news(true, &BTreeSet::new());
+            return self.full_round(local);
+        }
+        let has_changed = |id: &&CopyId| {
+            let known = self.copies.get(id).and_then(|kept| kept.settled.as_ref());
+            known.is_none() || known != local.copies.get(id).and_then(Glance::of).as_ref()
+        };
+        match &local.changed {
+            Some(changed) => due.extend(changed.iter().filter(has_changed)),
+            None => due.extend((local.copies.keys().chain(self.copies.keys())).filter(has_changed)),
+        }
+        // Whether they are in a crash loop, or overdue, changes with time alone.
+        due.extend(self.heard.troubled_copies());
+        due.insert(CopyId::CATALOG);
+        due.retain(|id| self.copies.contains_key(id) || local.copies.contains_key(id));
+        self.resume(due.into_iter().collect(), false)
+    }
+
+    pub(super) fn full_round(&mut self, local: &Local) -> Round {
+        let (catalog, own) = (&self.catalog, self.id());
+        let wanted = catalog.all_logs().filter(|it| catalog.is_on(it.1, own));
+        let mut copies: Vec<_> = wanted.map(|(id, log)| CopyId::new(id, log.birth)).collect();
+        copies.extend(self.copies.keys().chain(local.copies.keys()));
+        copies.sort();
+        copies.dedup();
+        self.resume(copies, true)
+    }
+
+    fn resume(&mut self, copies: Vec<CopyId>, is_full: bool) -> Round {
+        for id in &copies {
+            if let Some(kept) = self.copies.get_mut(id) {
+                kept.has_work = false;
+                if kept.settled.take().is_some() {
+                    kept.tracker.stay_up_to_date(self.rounds.last_turn);
+                }
+            }
+        }
+        Round { copies, is_full }
+    }
+
+    /// Notes which copies of the round are settled.
+    pub(super) fn end_round(&mut self, round: &Round, local: &Local) {
+        let now = self.now();
+        self.rounds.last_turn = now;
+        for id in &round.copies {
+            let Some(kept) = self.copies.get_mut(id) else {
+                continue;
+            };
+            let glance = local.copies.get(id).and_then(Glance::of);
+            let glance = glance.filter(|_| kept.is_well(self.catalog.log_of(*id)));
+            self.rounds.was_uneventful &= glance.is_some();
+            kept.settled = glance.filter(|glance| {
+                kept.tracker.is_at_rest(now) && kept.noted.is_at_rest(glance.applied)
+            });
+            if kept.settled.is_none() {
+                self.rounds.due.insert(*id);
+            }
+        }
+        self.take_news();
+    }
+
+    fn surroundings(&self) -> Surroundings {
+        let heard = &self.heard;
+        let hosts = self.catalog.members().map(|(id, _)| {
+            let silence = heard.silent_for(id);
+            let facts = [silence >= LINK_CUT, silence >= SILENCE, heard.is_behind(id)];
+            (id, facts)
+        });
+        Surroundings {
+            catalog: Arc::clone(&self.catalog),
+            configuration: Arc::clone(&self.configuration),
+            obeys: self.obeys(),
+            phase: self.phase,
+            own: [
+                self.is_confirmed(),
+                self.is_informed,
+                self.refusals.is_superseded,
+                self.waits_for_disk(CopyId::CATALOG),
+            ],
+            hosts: hosts.collect(),
+        }
+    }
+
+    /// Looks at all that the last turn has left out. It is for simulations.
+    ///
+    /// # Errors
+    /// What a full round would have done otherwise.
+    #[doc(hidden)]
+    pub fn check_last_turn(&mut self, local: &Local) -> Result<(), String> {
+        let settled = self.copies.iter().filter(|it| it.1.settled.is_some());
+        let settled = settled.map(|(id, _)| *id);
+        let copies = settled.filter(|id| !self.rounds.due.contains(id)).collect();
+        // The own report of the last turn has news for all copies.
+        if self.rounds.surroundings.is_some() {
+            let round = self.resume(copies, false);
+            let before = (self.actions.len(), self.is_busy);
+            self.is_busy = false;
+            self.keep_copies(&round, local);
+            self.judge_copies(&round, local);
+            let is_different = |id: &&CopyId| {
+                self.entry_in_report(**id, local).as_ref() != self.heard.copy(self.id(), **id)
+                    && self.phase == Phase::Running
+            };
+            if let Some(id) = round.copies.iter().find(is_different) {
+                return Err(format!("copy {id} has another report"));
+            } else if self.is_busy || self.actions.len() > before.0 {
+                return Err(format!("it has work: {:?} {:?}", self.actions, self.orders));
+            }
+            self.is_busy = before.1;
+            self.end_round(&round, local);
+        }
+        self.check_planner()?;
+        self.judgement.check(|former| self.judge_cluster(former))
+    }
+}
