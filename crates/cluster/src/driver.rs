@@ -67,6 +67,7 @@ impl CopyState {
 /// State of an open copy.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub struct LogState {
     /// Status of the protocol.
     pub status: Status,

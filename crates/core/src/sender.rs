@@ -83,7 +83,7 @@ pub struct SenderInfo {
     /// Its relation to the receiver, if its host vouches for it.
     #[doc(hidden)]
     pub relation: Option<Relation>,
-    /// `true` if it follows, has no reader, and lets its leader delay the news of a commit.
+    /// `true` if it follows, has neither readers nor open commands, and lets its leader delay the news of a commit.
     #[doc(hidden)]
     pub can_wait: bool,
 }

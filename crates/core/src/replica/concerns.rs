@@ -24,7 +24,8 @@ impl Concerns {
     pub(super) const UPKEEP: Self = Self(4);
     pub(super) const ALL: Self = Self(7);
 
-    const fn has(self, concern: Self) -> bool {
+    #[inline]
+    pub(super) const fn has(self, concern: Self) -> bool {
         self.0 & concern.0 != 0
     }
 
@@ -45,12 +46,14 @@ impl Concerns {
 impl BitOr for Concerns {
     type Output = Self;
 
+    #[inline]
     fn bitor(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 }
 
 impl BitOrAssign for Concerns {
+    #[inline]
     fn bitor_assign(&mut self, other: Self) {
         *self = *self | other;
     }
@@ -190,6 +193,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.relieve(now, &mut out);
         }
         let has_work_left = self.unfinished(Concerns(!due.0)) != Concerns::NONE;
-        !out.is_empty() || self.deadline() != deadline || has_work_left
+        self.name_all_concerns();
+        let has_other_deadline = self.deadline() != deadline;
+        self.due = due;
+        !out.is_empty() || has_other_deadline || has_work_left
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! | saved | while | cost |
 //! |---|---|---|
-//! | the notice of a commit, which the next entries carry | the follower has had no reader for a while | its state is up to 300 ms old at the first local read |
+//! | the notice of a commit, which the next entries carry | the follower has had no reader for a while | its state is about 300 ms older until it has asked |
 //! | the early commit | all members are near | a forwarded command takes one short round trip longer |
 //! | the turn for the leader's own sync, which commits nothing before a follower has answered | the same | its disk seems to take as long as that answer |
 

@@ -170,7 +170,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 .filter(|_| matches!(parcel, ReplicaMessage::ReadAt { .. })),
             rests: self.rests(clock.now, parcel),
             relation: self.relation_to(to),
-            can_wait: self.crowd.can_wait(clock.now) && self.is_vouched_for() && !self.leads(),
+            can_wait: self.crowd.can_wait(clock.now)
+                && self.is_vouched_for()
+                && !self.leads()
+                && self.writes.open().0 == 0,
             generation: self.generation(),
             ..SenderInfo::default()
         };

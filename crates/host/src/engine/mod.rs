@@ -275,17 +275,23 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
 
     /// Returns the time for the next iteration, unless an input comes first.
     pub fn wake_at(&mut self) -> Option<Instant> {
+        self.wake_for(self.sharing.holds_until)
+    }
+
+    /// Does the same for a driver that knows whether any requests wait in their queue. Returns the time
+    /// without any, and that from which on they are accepted again.
+    #[doc(hidden)]
+    pub fn wake_at_and_end_of_hold(&mut self) -> (Option<Instant>, Option<Instant>) {
+        (self.wake_for(None), self.sharing.holds_until)
+    }
+
+    fn wake_for(&mut self, end_of_hold: Option<Instant>) -> Option<Instant> {
         let stopping = match self.stopping {
             Stopping::Until(until) | Stopping::Frozen(until) => Some(until),
             Stopping::No | Stopping::Asked => None,
         };
         let retry = self.replica.waits_for_room().then(|| self.now + ROOM_RETRY);
-        let own = [
-            stopping,
-            retry,
-            self.snapshot_failed_at,
-            self.sharing.holds_until,
-        ];
+        let own = [stopping, retry, self.snapshot_failed_at, end_of_hold];
         self.shared_wake(own.into_iter().fold(self.replica.deadline(), earlier))
     }
 

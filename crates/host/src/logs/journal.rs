@@ -278,18 +278,21 @@ impl SharedJournal {
 
     /// Returns the size of the records that logs need, and that of all records from the oldest of them on, in bytes.
     pub fn bytes(&self) -> (u64, u64) {
-        let end = self.last.offset + self.last.bytes;
-        let held = self.oldest().map_or(0, |(_, place)| end - place.offset);
+        let held = self.oldest().map_or(0, |(_, place)| self.bytes_from(place));
         (self.live_bytes, held)
+    }
+
+    const fn bytes_from(&self, place: Place) -> u64 {
+        self.last.offset + self.last.bytes - place.offset
     }
 
     /// Returns the oldest needed record and its log if it is time to [copy](Self::copy) it: when the
     /// journal holds more than twice of what is needed, and a segment. So on average, a record is
     /// copied at most once for each byte that is written.
     pub fn copy_due(&self, is_disk_full: bool) -> Option<(LogName, Mark)> {
-        let (live, held) = self.bytes();
-        let slack = self.segment_bytes / if is_disk_full { 16 } else { 1 };
         let (name, oldest) = self.oldest()?;
+        let (live, held) = (self.live_bytes, self.bytes_from(oldest));
+        let slack = self.segment_bytes / if is_disk_full { 16 } else { 1 };
         let is_due = held > 2 * live + slack || oldest.mark <= self.unsafe_upto;
         let is_busy = self
             .pending

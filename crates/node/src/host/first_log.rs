@@ -26,6 +26,7 @@ use crate::log::snapshot_bandwidth::Bandwidth;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::clock::Clocks;
 use crate::runtime::file_check::FileChecker;
+use crate::runtime::headroom::Measurement;
 use crate::runtime::heartbeats::Repeater;
 use crate::runtime::lane_limits::transport_config;
 use crate::runtime::links::Links;
@@ -87,6 +88,7 @@ impl Root {
         settings.may_found = self.may_found;
         LogParts {
             reserve: LastReserve::Absent,
+            free_space: Measurement::default(),
             leads_first: false,
             config,
             settings,

@@ -19,6 +19,7 @@ use crate::log::parts::{
 use crate::log::peer_inbox::Inbox;
 use crate::runtime::BoxFuture;
 use crate::runtime::any_disk::AnyDisk;
+use crate::runtime::headroom::Measurement;
 use crate::runtime::memory::{Counted, Share};
 use crate::runtime::system::environment;
 
@@ -52,6 +53,11 @@ impl NamedLog {
         };
         LogParts {
             reserve: LastReserve::Absent,
+            free_space: if config.is_persistent() {
+                this.shared.free_space.clone()
+            } else {
+                Measurement::default()
+            },
             leads_first: false,
             config,
             settings,

@@ -24,6 +24,7 @@ use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::blocking;
 use crate::runtime::clock::Clocks;
 use crate::runtime::file_check::{Checked, FileChecker};
+use crate::runtime::headroom::Measurement;
 use crate::runtime::heartbeats::Repeater;
 use crate::runtime::lane_limits::transport_config;
 use crate::runtime::links::Links;
@@ -41,6 +42,7 @@ pub(crate) struct SharedParts {
     /// Cluster of the named logs.
     pub(crate) cluster: ClusterId,
     pub(crate) clocks: Clocks,
+    pub(crate) free_space: Measurement,
     pub(crate) journal: Arc<SharedWriter>,
     pub(crate) journal_check: Checked,
     pub(crate) checker: Arc<FileChecker>,
@@ -121,6 +123,7 @@ impl SharedParts {
             journal_check: Arc::clone(&checker).add(AnyDisk::new(disk), on_damage),
             tending: (stop, spawn(tending.in_current_span())),
             bandwidth,
+            free_space: Measurement::default(),
             cluster,
             clocks,
             journal,

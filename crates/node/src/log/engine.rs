@@ -68,6 +68,8 @@ pub(crate) struct Wait {
     /// `false` if the end of a sync need not cause a turn.
     pub(crate) awaits_sync: bool,
     pub(crate) deadline: Option<Instant>,
+    /// Further deadline, once a request waits that is not accepted yet.
+    pub(crate) end_of_hold: Option<Instant>,
     /// Number of pending commands and reads.
     pub(crate) open: usize,
 }
@@ -245,11 +247,13 @@ impl<L: ReplicatedLog + Send, S: StateMachine> AnyEngine<S> for TypedEngine<L, S
         self.publish(&mut outputs.io, publisher);
         turned.map_err(|_| StopReason::Asked)?;
         let (commands, _, reads) = self.engine.replica().open();
+        let (deadline, end_of_hold) = self.engine.wake_at_and_end_of_hold();
         Ok(Wait {
             is_busy: self.engine.is_busy(),
             accepting: self.engine.accepting(&outputs.io),
             awaits_sync: self.engine.awaits_sync(&outputs.io),
-            deadline: self.engine.wake_at(),
+            deadline,
+            end_of_hold,
             open: commands + reads,
         })
     }

@@ -3,6 +3,7 @@
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use quorate_core::parts::earlier;
 use quorate_core::{Mark, Participation, StateMachine};
 use quorate_handoff::{BatchReceiver, Closed, Ended, Observer};
 use quorate_host::engine::{Accepting, Notice};
@@ -105,12 +106,19 @@ impl<S: StateMachine> Queues<S> {
         // An iteration takes all other inputs, but learns of the signal only here. So nothing may
         // hide it.
         let durable = self.run.durable.as_mut().filter(|_| wait.awaits_sync);
-        self.stop.poll_news(context)
+        if self.stop.poll_news(context)
             || durable.is_some_and(|durable| durable.poll_news(context))
             || poll_messages(context)
-            || (wait.accepting.requests && has_items(self.clients.poll_ready(context)))
+        {
+            return true;
+        }
+        let is_open = wait.accepting.requests;
+        let has_requests =
+            (is_open || wait.end_of_hold.is_some()) && has_items(self.clients.poll_ready(context));
+        let deadline = earlier(wait.deadline, wait.end_of_hold.filter(|_| has_requests));
+        (is_open && has_requests)
             || has_items(self.run.news.poll_ready(context))
-            || (wait.deadline).is_some_and(|deadline| self.run.alarm.poll(deadline, context))
+            || deadline.is_some_and(|deadline| self.run.alarm.poll(deadline, context))
     }
 }
 

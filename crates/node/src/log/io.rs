@@ -327,9 +327,10 @@ impl LogIo {
     }
 
     /// Measures the health for the status, unless that was just done: a busy log has thousands of
-    /// iterations a second.
+    /// iterations a second, and so have the logs of a busy host together.
     pub(crate) fn follow_health(&mut self, now: Instant, measure: impl FnOnce() -> Health) {
-        let is_due = |last| now.since(last) >= Duration::from_millis(10);
+        let pause = Duration::from_millis(if self.is_alone() { 10 } else { 500 });
+        let is_due = |last| now.since(last) >= pause;
         if self.notes.measured.is_none_or(is_due) {
             (self.notes.measured, self.notes.health) = (Some(now), measure());
         }

@@ -21,6 +21,7 @@ use crate::runtime::BoxFuture;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::clock::Clocks;
 use crate::runtime::file_check::{Checked, LastCheck};
+use crate::runtime::headroom::Measurement;
 use crate::runtime::heartbeats::Repeater;
 use crate::runtime::links::Links;
 use crate::runtime::memory::{Counted, Share};
@@ -35,6 +36,7 @@ pub(crate) struct LogParts {
     pub(crate) memory: Option<Counted>,
     pub(crate) shares: Shares,
     pub(crate) reserve: LastReserve,
+    pub(crate) free_space: Measurement,
     /// `true` if the member campaigns as soon as it has founded the log.
     pub(crate) leads_first: bool,
     /// Limit for sending snapshots that it shares with other logs.

@@ -175,7 +175,8 @@ impl<S: StateMachine> Log<S> {
             clocks: self.parts.clocks,
             writer: None,
             reserve: self.parts.reserve,
-            free_space: (self.parts.reserve == LastReserve::Leaves).then(|| FreeSpace::new(disk)),
+            free_space: (self.parts.reserve == LastReserve::Leaves)
+                .then(|| FreeSpace::new(disk, self.parts.free_space.clone())),
             is_on_disk: machines.can_keep(),
             connections: Arc::clone(&connected.connections),
             heartbeats: connected.repeater.add(),

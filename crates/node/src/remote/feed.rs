@@ -10,8 +10,8 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use futures_core::Stream;
 use quorate_core::{
-    AppliedCommands, Position, ReadLevel, RequestError, StateMachine, Timestamp, TypedStateMachine,
-    decode_command,
+    AppliedCommands, Position, ReadLevel, RequestError, RoleKind, StateMachine, Status, Timestamp,
+    TypedStateMachine, decode_command,
 };
 use quorate_host::HistoryId;
 use serde::{Deserialize, Serialize};
@@ -443,6 +443,13 @@ impl<S: StateMachine> Node<S> {
 
     /// Waits until the entry at `position` is applied. Returns the last log index that is.
     pub(super) async fn until_applied(&self, position: Position) -> Result<Position, RequestError> {
+        let may_be_delayed = |log: Status| {
+            log.role != RoleKind::Leader && log.committed < position && position <= log.last
+        };
+        if self.look(|copy| may_be_delayed(copy.log)) {
+            // Any question tells the member that it is watched, so that it asks its leader for the commit.
+            drop(self.peers());
+        }
         let applied = tokio::select! {
             biased;
             applied = self.await_applied(|applied| applied >= position) => applied,

@@ -1,7 +1,8 @@
 //! Way of a client to a log of a cluster, which may move.
 //!
 //! Each request names the number and the history of its log, so a wrong host only refuses it. After
-//! a failure, and now and then, the client asks where the log is, while it goes on trying.
+//! a failure, and now and then, the client asks where the log is, while it goes on trying. It seldom
+//! asks while a copy in its own process serves it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -29,6 +30,8 @@ const _: () = assert!(STOPS_MAX == 2 * quorate_cluster::Catalog::COPIES_MAX + 1)
 const LOOKUP_PAUSE: Duration = Duration::from_millis(100);
 /// Time for which calls begin elsewhere after a host has failed one.
 const AVOID_FOR: Duration = Duration::from_secs(5);
+/// Further time between two lookups while a copy in this process serves the log.
+const LOCAL_REFRESH_DELAY: Duration = Duration::from_secs(60);
 /// Time for which the read level of a lookup is trusted. A busy client renews it before.
 pub(super) const LEVEL_AGE_MAX: Duration = REFRESH_EVERY.saturating_add(Duration::from_secs(1));
 
@@ -253,8 +256,16 @@ impl Route {
     fn host_for_call(self: &Arc<Self>, place: usize, now: Instant) -> Option<Arc<Remote>> {
         let (host, is_stale) = {
             let stops = lock(&self.stops);
-            let host = stops.list.get(place).map(|stop| Arc::clone(&stop.host));
-            (host, stops.stale_at <= now)
+            let stop = stops.list.get(place);
+            // This process follows the catalog itself. The other hosts matter only once its copy fails.
+            let is_served_here = |stop: &Stop| {
+                stop.host.local.is_some()
+                    && now < stops.stale_at + LOCAL_REFRESH_DELAY
+                    && stop.failed_at.is_none_or(|at| at + AVOID_FOR <= now)
+                    && self.presence(stop) == Presence::Live
+            };
+            let is_stale = stops.stale_at <= now && !stop.is_some_and(is_served_here);
+            (stop.map(|stop| Arc::clone(&stop.host)), is_stale)
         };
         if is_stale {
             self.begin_lookup();

@@ -109,17 +109,24 @@ impl Disk for WithHeadroom {
     }
 }
 
+/// Last measurement of the free space on the disk of a host, and the end of its validity.
+#[derive(Clone, Default)]
+pub(crate) struct Measurement(Arc<Mutex<(Option<u64>, Instant)>>);
+
 /// Free space on the disk of a log. The less there is, the more often it is measured.
 pub(crate) struct FreeSpace {
     disk: AnyDisk,
+    of_host: Measurement,
+    /// That measurement, as of the last look.
     bytes: Option<u64>,
     valid_until: Instant,
 }
 
 impl FreeSpace {
-    pub(crate) const fn new(disk: AnyDisk) -> Self {
+    pub(crate) const fn new(disk: AnyDisk, of_host: Measurement) -> Self {
         Self {
             disk,
+            of_host,
             bytes: None,
             valid_until: Instant::ZERO,
         }
@@ -128,10 +135,15 @@ impl FreeSpace {
     /// Returns the free bytes, or `None` if the disk does not tell them.
     pub(crate) fn measure(&mut self, now: Instant) -> Option<u64> {
         if now >= self.valid_until {
+            (self.bytes, self.valid_until) = *lock(&self.of_host.0);
+        }
+        if now >= self.valid_until {
+            // Outside the lock, because a disk may hang.
             self.bytes = self.disk.free_bytes();
             // Writes of 1 GB/s take a quarter of the space in this time.
             let valid = Duration::from_nanos(self.bytes.unwrap_or(u64::MAX) / 4);
             self.valid_until = now + valid.min(Duration::from_secs(1));
+            *lock(&self.of_host.0) = (self.bytes, self.valid_until);
         }
         self.bytes
     }

@@ -61,6 +61,19 @@ fn a_follower_that_reads_learns_of_each_commit_at_once() {
     }
 }
 
+/// The leader tells a follower only of commits that it has confirmed, so it takes two notices here.
+#[test]
+fn a_slow_follower_learns_at_once_of_its_own_command_behind_another() {
+    for policy in ALL {
+        let mut hosts = written_to(policy, 0, 1, 1);
+        hosts.slow_link = Some((1, 0));
+        hosts.all[1].write();
+        hosts.pass(18);
+        hosts.all[0].write();
+        hosts.within(40, |hosts| hosts[1].outside.answers == 1);
+    }
+}
+
 #[test]
 fn a_lone_write_reaches_all_copies_at_once() {
     for policy in ALL {

@@ -176,6 +176,8 @@ pub(super) struct Hosts {
     /// Frames under way, with their arrivals, senders and receivers.
     frames: VecDeque<(u64, usize, usize, Bytes)>,
     pub(super) delay_millis: u64,
+    /// Link on which frames take 20 ms, from one host to another.
+    pub(super) slow_link: Option<(usize, usize)>,
     /// Links that lose all frames, from one host to another.
     pub(super) cut: Vec<(usize, usize)>,
     cost: Cost,
@@ -289,6 +291,7 @@ impl Hosts {
             millis: 0,
             frames: VecDeque::new(),
             delay_millis: 1,
+            slow_link: None,
             cut: Vec::new(),
             cost: Cost::default(),
         }
@@ -360,8 +363,10 @@ impl Hosts {
             for (to, frame) in host.outside.sent.drain(..) {
                 let to = to.get() as usize - 1;
                 if !self.cut.contains(&(place, to)) {
-                    self.frames
-                        .push_back((self.millis + self.delay_millis, place, to, frame));
+                    let is_slow = self.slow_link == Some((place, to));
+                    let arrival = self.millis + if is_slow { 20 } else { self.delay_millis };
+                    let behind = self.frames.partition_point(|frame| frame.0 <= arrival);
+                    self.frames.insert(behind, (arrival, place, to, frame));
                 }
             }
         }

@@ -228,7 +228,7 @@ fn only_real_heartbeats_renew_a_lease() {
             policy,
             Setup {
                 has_leases: true,
-                older: None,
+                ..Setup::default()
             },
         );
         hosts.pass(10_000);

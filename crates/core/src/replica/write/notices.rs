@@ -33,8 +33,10 @@ struct Follower<M> {
     delayed: Option<Delayed<M>>,
     /// `true` if commands of its clients were committed, and it has not been notified since.
     is_owed: bool,
-    /// Time until which its notifications get the long delay, if it has said that it can wait.
-    waits_until: Option<Instant>,
+    /// `true` if its last message has said so.
+    can_wait: bool,
+    /// Time from which on it needs the facts of this leader again.
+    facts_due: Instant,
 }
 
 #[derive(Debug)]
@@ -60,7 +62,8 @@ impl<M> Default for Follower<M> {
         Self {
             delayed: None,
             is_owed: false,
-            waits_until: None,
+            can_wait: false,
+            facts_due: Instant::ZERO,
         }
     }
 }
@@ -69,8 +72,7 @@ impl<M: Message> Notices<M> {
     /// Records that a batch is committed.
     pub(crate) fn on_committed(&mut self, now: Instant, batch: &Batch) {
         let mut followers = self.followers.values();
-        let counts =
-            batch.is_of_clients() && followers.any(|follower| follower.waits_until.is_some());
+        let counts = batch.is_of_clients() && followers.any(|follower| follower.can_wait);
         let before = core::mem::replace(&mut self.committed_at, counts.then_some(now));
         self.expects_commands = counts && before.is_some_and(|at| now.since(at) < LONG_PATIENCE);
     }
@@ -82,14 +84,9 @@ impl<M: Message> Notices<M> {
 
     /// Notes whether a member `can_wait`. Returns the message that it can wait for no longer.
     pub(crate) fn on_sender(&mut self, from: NodeId, can_wait: bool) -> Option<M> {
-        if can_wait {
-            let follower = self.followers.get_or_default(from);
-            follower.waits_until.get_or_insert(Instant::ZERO);
-            return None;
-        }
-        let follower = self.followers.get_mut(&from)?;
-        follower.waits_until = None;
-        let delayed = follower.delayed.take_if(|delayed| delayed.is_long)?;
+        let follower = self.followers.get_or_default(from);
+        follower.can_wait = can_wait;
+        let delayed = (follower.delayed).take_if(|delayed| delayed.is_long && !can_wait)?;
         self.renew_deadline();
         Some(delayed.message)
     }
@@ -98,39 +95,41 @@ impl<M: Message> Notices<M> {
     #[inline]
     pub(crate) fn pass(&mut self, now: Instant, to: NodeId, message: M, mut leave: impl FnMut(M)) {
         let news = message.news();
-        // A newer notification includes the delayed one.
-        if let Some(before) = self.take(to)
-            && news == CommitInfo::Nothing
-        {
-            leave(before);
-        }
+        let before = self.take_delayed(to);
         if news == CommitInfo::Nothing {
+            before.into_iter().for_each(|before| leave(before.message));
             return leave(message);
         }
+        // A newer notification includes the delayed one.
         let follower = self.followers.get_or_default(to);
         let is_owed = core::mem::take(&mut follower.is_owed);
-        let may_delay = news == CommitInfo::Only && !is_owed;
-        let has_fresh_facts = follower.waits_until.is_some_and(|until| now < until);
-        if may_delay && self.expects_commands && has_fresh_facts {
-            return self.delay(to, message, now + LONG_PATIENCE, true);
-        }
-        // The short delay could end with the next entries, which have no facts.
-        if may_delay && (follower.waits_until.is_none() || has_fresh_facts) {
+        // A delay could end with the next entries, which have no facts.
+        let needs_facts = follower.can_wait && follower.facts_due <= now;
+        if news != CommitInfo::Only || is_owed || needs_facts {
+            if !message.is_bulk() {
+                follower.facts_due = now + FACTS_EVERY;
+            }
+            leave(message);
+        } else if follower.can_wait && self.expects_commands {
+            let before = before.filter(|before| before.is_long);
+            let due = before.map_or(now + LONG_PATIENCE, |before| before.due);
+            self.delay(to, message, due, true);
+        } else {
             let due = self.first_short_due().unwrap_or(now + PATIENCE);
-            return self.delay(to, message, due, false);
+            self.delay(to, message, due, false);
         }
-        if let Some(until) = follower.waits_until.as_mut().filter(|_| !message.is_bulk()) {
-            *until = now + FACTS_EVERY;
-        }
-        leave(message);
     }
 
     /// Removes and returns the delayed message for a member.
     pub(crate) fn take(&mut self, to: NodeId) -> Option<M> {
+        Some(self.take_delayed(to)?.message)
+    }
+
+    fn take_delayed(&mut self, to: NodeId) -> Option<Delayed<M>> {
         self.due?;
         let delayed = self.followers.get_mut(&to)?.delayed.take()?;
         self.renew_deadline();
-        Some(delayed.message)
+        Some(delayed)
     }
 
     /// Passes all messages to `leave` that have been delayed long enough.
