@@ -115,7 +115,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 };
                 self.on_chunk_request(now, asked, out);
             }
-
             ReplicaMessage::Chunk {
                 snapshot,
                 offset,
@@ -140,9 +139,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 health,
                 rest,
             } => {
-                self.health.links.on_answer(now, from, round);
-                let configuration = self.log.configuration();
-                self.health.hear(now, configuration, from, (health, rest));
+                let members = self.log.configuration();
+                (self.health).on_answer(now, members, (from, round), (health, rest));
             }
         }
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use quorate_cluster::{
-    Availability, Catalog, CopyId, CopyState, LocalLog, LogId, LogState, Opening, Order,
+    Availability, Catalog, CopyId, CopyState, Health, LocalLog, LogId, LogState, Opening, Order,
     ServiceTracker, Standing, Timing,
 };
 use quorate_core::NodeId;
@@ -83,6 +83,14 @@ fn local_logs(driver: &Driver<Typed>) -> Vec<LocalLog> {
         .map(|(id, _)| local(id, true))
         .chain([local(CopyId::CATALOG, keeper.is_confirmed())])
         .collect()
+}
+
+/// Returns `true` if the last turn has changed nothing in the published view.
+fn is_view_current(driver: &Driver<Typed>, health: &Arc<Health>) -> bool {
+    let program = &driver.program;
+    driver.keeper().was_uneventful()
+        && program.service.is_at_rest()
+        && Arc::ptr_eq(&program.view.borrow().health, health)
 }
 
 /// Returns the hosts with their addresses for clients.
@@ -275,13 +283,9 @@ impl Program for Typed {
     fn publish(driver: &mut Driver<Self>) {
         let mut health = driver.keeper().view();
         driver.program.stops.follow(driver, &health);
-        let program = &driver.program;
-        if driver.keeper().was_uneventful()
-            && program.service.is_at_rest()
-            && Arc::ptr_eq(&program.view.borrow().health, &health)
-        {
+        if is_view_current(driver, &health) {
             // Those who wait for the next turn also look at other things than the view.
-            return program.view.send_modify(|_| ());
+            return driver.program.view.send_modify(|_| ());
         }
         let logs = local_logs(driver).into_iter();
         let now = driver.now();
@@ -290,10 +294,8 @@ impl Program for Typed {
         let mut log = None;
         let mut serving = Vec::new();
         for (id, receiver) in driver.open_copies() {
-            let history = driver
-                .copies()
-                .get(&id)
-                .and_then(|copy| copy.log.as_ref()?.history);
+            let copy = driver.copies().get(&id);
+            let history = copy.and_then(|copy| copy.log.as_ref()?.history);
             match (receiver, history) {
                 (Receiver::Catalog(own), _) if keeper.is_confirmed() => log = Some(Arc::clone(own)),
                 (

@@ -76,7 +76,7 @@ impl DiskGauge {
 
 /// Round trips to the other voters.
 #[derive(Clone, Debug)]
-pub(crate) struct LinkGauge {
+pub(super) struct LinkGauge {
     ways: MemberMap<Way>,
     /// Number of the last question.
     round: Serial,
@@ -108,7 +108,7 @@ impl LinkGauge {
         round
     }
 
-    pub(crate) fn on_answer(&mut self, now: Instant, from: NodeId, round: Serial) {
+    pub(super) fn on_answer(&mut self, now: Instant, from: NodeId, round: Serial) {
         if let Some(way) = self.ways.get_mut(&from)
             && let Some((_, at)) = way.asked.take_if(|(asked, _)| *asked == round)
         {

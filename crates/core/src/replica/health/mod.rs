@@ -108,7 +108,7 @@ pub enum TransferProgress {
 pub(crate) struct Healths {
     config: HealthConfig,
     disk: DiskGauge,
-    pub(super) links: LinkGauge,
+    links: LinkGauge,
     /// Round trips to all members, measured with every message.
     pub(crate) echoes: Echoes,
     /// Time of the next exchange. `None` if there is nothing new.

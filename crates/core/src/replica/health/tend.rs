@@ -75,8 +75,19 @@ impl Healths {
         }
     }
 
-    /// Notes the measurements of a voter.
-    pub(crate) fn hear(
+    /// Notes the answer of a voter, with its measurements.
+    pub(crate) fn on_answer(
+        &mut self,
+        now: Instant,
+        configuration: &Configuration,
+        (from, round): (NodeId, Serial),
+        told: (Health, TransferCooldown),
+    ) {
+        self.links.on_answer(now, from, round);
+        self.hear(now, configuration, from, told);
+    }
+
+    fn hear(
         &mut self,
         now: Instant,
         configuration: &Configuration,

@@ -97,7 +97,9 @@ impl<M: Message> Notices<M> {
         let news = message.news();
         let before = self.take_delayed(to);
         if news == CommitInfo::Nothing {
-            before.into_iter().for_each(|before| leave(before.message));
+            if let Some(before) = before {
+                leave(before.message);
+            }
             return leave(message);
         }
         // A newer notification includes the delayed one.
