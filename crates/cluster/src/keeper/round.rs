@@ -124,7 +124,11 @@ impl Keeper {
     /// Returns `false` if the next turn needs the state of a copy only if that has changed.
     #[doc(hidden)]
     pub fn needs_state(&self, now: Instant, copy: CopyId) -> bool {
-        copy == CopyId::CATALOG || now >= self.rounds.next_full || self.rounds.due.contains(&copy)
+        now >= self.rounds.next_full || self.is_due(copy)
+    }
+
+    fn is_due(&self, copy: CopyId) -> bool {
+        copy == CopyId::CATALOG || self.rounds.due.contains(&copy)
     }
 
     /// Returns `true` if the last turn has changed nothing about which copies serve, and where.
@@ -257,7 +261,7 @@ impl Keeper {
     pub fn check_last_turn(&mut self, local: &Local) -> Result<(), String> {
         let settled = self.copies.iter().filter(|it| it.1.settled.is_some());
         let settled = settled.map(|(id, _)| *id);
-        let copies = settled.filter(|id| !self.rounds.due.contains(id)).collect();
+        let copies = settled.filter(|id| !self.is_due(*id)).collect();
         // The own report of the last turn has news for all copies.
         if self.rounds.surroundings.is_some() {
             let round = self.resume(copies, false);

@@ -3,6 +3,8 @@
 //! Most turns of a log handle one step of a write. They name only the concerns that the step can give work, and a concern
 //! stays due for as long as it has some. Any other input, a tick, and a change of leader or members name all.
 
+use alloc::format;
+use alloc::string::String;
 use core::ops::{BitOr, BitOrAssign};
 
 use super::event::{Clock, Effects};
@@ -25,7 +27,7 @@ impl Concerns {
     pub(super) const ALL: Self = Self(7);
 
     #[inline]
-    pub(super) const fn has(self, concern: Self) -> bool {
+    const fn has(self, concern: Self) -> bool {
         self.0 & concern.0 != 0
     }
 
@@ -166,23 +168,22 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         unfinished
     }
 
-    /// Runs the concerns that are not due. Returns `true` if they had work, which is a bug. It is for simulations.
+    /// Runs the concerns that are not due, and describes the work that they had. Any is a bug. It is for simulations.
     #[doc(hidden)]
-    pub fn has_skipped_work(&mut self, clock: Clock) -> bool {
+    pub fn skipped_work(&mut self, clock: Clock) -> Option<String> {
         let (due, mut out) = (self.due, Effects::<L, S>::new());
-        let skipped = |concern| !due.has(concern);
         let (now, deadline) = (clock.now, self.deadline());
-        if skipped(Concerns::WRITES) {
+        if !due.has(Concerns::WRITES) {
             self.writes.gather_if_due(now);
             self.follow_receivers(now);
             self.release_waiting(clock, &mut out);
             self.hand_over(clock, &mut out);
         }
-        if skipped(Concerns::READS) {
+        if !due.has(Concerns::READS) {
             self.reads.gather(now, self.leading.status.leader.is_some());
             self.ask(clock, &mut out);
         }
-        if skipped(Concerns::UPKEEP) {
+        if !due.has(Concerns::UPKEEP) {
             self.follow_snapshot(clock, &mut out);
             self.seek_readmission(clock, &mut out);
             self.record_version(clock, &mut out);
@@ -192,10 +193,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.serving.read_chunks(now, &mut out);
             self.relieve(now, &mut out);
         }
-        let has_work_left = self.unfinished(Concerns(!due.0)) != Concerns::NONE;
-        self.name_all_concerns();
-        let has_other_deadline = self.deadline() != deadline;
-        self.due = due;
-        !out.is_empty() || has_other_deadline || has_work_left
+        let left = self.unfinished(Concerns(!due.0));
+        let (effects, of_all) = (out.len(), self.deadline());
+        (effects > 0 || left != Concerns::NONE || of_all != deadline).then(|| {
+            format!("{effects} effects, work of {left:?}, and {of_all:?} in place of {deadline:?}")
+        })
     }
 }

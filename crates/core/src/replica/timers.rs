@@ -1,6 +1,5 @@
 //! Deadline of a replica, and its tick.
 
-use super::concerns::Concerns;
 use super::event::{Effect, Effects};
 use super::snapshot::fetch_progress::Fetch;
 use super::{Replica, ReplicaMessage};
@@ -11,31 +10,25 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Returns the latest time to call [`Self::step`] with [`Event::Tick`](crate::Event::Tick), then [`Self::flush`]. After both it lies in the
     /// future.
     pub fn deadline(&self) -> Option<Instant> {
+        let led = self.leading.status.leader.is_some();
         let mut first = Earliest::NONE;
-        // A concern that is not due has no work, and so no deadline.
-        if self.due.has(Concerns::WRITES) {
-            first.add(self.writes.deadline(self.leader_for_writes().is_some()));
-        }
-        if self.due.has(Concerns::READS) {
-            first.add(self.reads.deadline(self.leading.status.leader.is_some()));
-            first.add(self.takeover_deadline());
-        }
-        if self.due.has(Concerns::UPKEEP) {
-            first.add(self.snapshots.fetch.as_ref().and_then(Fetch::deadline));
-            first.add(self.snapshots.seeking.as_ref().map(|one| one.until));
-            first.add(self.serving.deadline());
-            first.add(self.promotions.deadline());
-            first.add(self.version_deadline());
-        }
+        first.add(self.writes.deadline(self.leader_for_writes().is_some()));
+        first.add(self.reads.deadline(led));
         first.add(self.returning.deadline());
         first.add(self.log_deadline());
         first.add(self.notices.deadline());
+        first.add(self.snapshots.fetch.as_ref().and_then(Fetch::deadline));
+        first.add(self.snapshots.seeking.as_ref().map(|one| one.until));
         first.add(self.snapshots.deadline());
+        first.add(self.serving.deadline());
         first.add(self.leading.orders.deadline());
         first.add(self.expiry_deadline());
         first.add(self.vouching_deadline());
         first.add(self.comparison.deadline());
+        first.add(self.promotions.deadline());
+        first.add(self.version_deadline());
         first.add(self.is_generation_due().then_some(Instant::ZERO));
+        first.add(self.takeover_deadline());
         first.add(self.health.deadline());
         first.add(self.disks.deadline(self.throttle.deadline()));
         first.get()

@@ -164,12 +164,14 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         self.replica.next_clock_difference()
     }
 
-    /// Returns [`Replica::has_skipped_work`] of the last turn, unless the next one is due anyway.
+    /// Returns [`Replica::skipped_work`] of the last turn, unless the next one is due anyway.
     #[doc(hidden)]
-    pub fn has_skipped_work(&mut self, mut clock: Clock) -> bool {
+    pub fn skipped_work(&mut self, mut clock: Clock) -> Option<String> {
         clock.now = self.now;
-        let is_due = self.replica.deadline().is_some_and(|at| at <= self.now);
-        !is_due && self.replica.has_skipped_work(clock)
+        if self.replica.deadline().is_some_and(|at| at <= self.now) {
+            return None;
+        }
+        self.replica.skipped_work(clock)
     }
 
     /// Returns `false` while [`Inputs::durable`] need not cause a turn.

@@ -318,8 +318,9 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
         ended?;
         self.awaits_sync = self.engine.awaits_sync(io);
         let is_busy = self.engine.is_busy() || self.inputs.has(self.engine.accepting(io));
-        if io.checks_concerns && !is_busy && self.engine.has_skipped_work(io.clock()) {
-            io.outputs.push(Output::SkippedWork);
+        if io.checks_concerns && !is_busy {
+            let work = self.engine.skipped_work(io.clock());
+            io.outputs.extend(work.map(Output::SkippedWork));
         }
         Ok(is_busy)
     }

@@ -86,7 +86,7 @@ pub(super) enum Output {
     /// The log has to shrink, because the host holds too much memory.
     Shrinks,
     /// A concern that the turn has left out had work.
-    SkippedWork,
+    SkippedWork(String),
 }
 
 /// Meaning of a message for the checks.

@@ -236,9 +236,9 @@ impl World<'_> {
             Output::Snapshot(task) => self.queue_snapshot_task(at, *task)?,
             Output::Update(update) => self.on_update(at, &update)?,
             Output::Panicked(what) => return Err(Violation::new("no assertion fails", what).into()),
-            Output::SkippedWork => {
+            Output::SkippedWork(work) => {
                 let invariant = "a turn leaves out no work (M9)";
-                return Err(self.violation(at, invariant, "a concern has some").into());
+                return Err(self.violation(at, invariant, &work).into());
             }
             Output::Shrinks => {
                 self.trace.mark("a log shrank under pressure");

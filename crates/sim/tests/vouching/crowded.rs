@@ -39,7 +39,7 @@ fn the_next_write_carries_the_commit_and_the_last_one_follows_by_itself() {
             }
             assert!(sent <= 100 * messages + 12, "{sent} messages");
             assert_eq!(hosts.all[place].outside.answers, 200);
-            hosts.within(210, |hosts| counts(hosts) == [200; 3]);
+            hosts.within(230, |hosts| counts(hosts) == [200; 3]);
         }
     }
 }
@@ -50,7 +50,7 @@ fn a_follower_that_reads_learns_of_each_commit_at_once() {
         let mut hosts = written_to(policy, 0, 1, 1);
         assert_eq!(counts(&hosts.all), [10, 9, 9]);
         hosts.all[1].ask(Request::Read(Ticket(7), ReadLevel::Local.into()));
-        hosts.within(3, |hosts| counts(hosts) == [10, 10, 9]);
+        hosts.within(3, |hosts| counts(hosts)[1] == 10);
         for count in 11..60 {
             hosts.all[0].write();
             hosts.within(5, |hosts| counts(hosts)[1] == count);

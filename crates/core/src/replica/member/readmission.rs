@@ -146,6 +146,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     pub(super) fn take_part(&mut self, now: Instant, participation: Participation) {
+        self.name_all_concerns();
         self.returning.participation = participation;
         if participation != Participation::Excluded {
             self.returning.again = None;

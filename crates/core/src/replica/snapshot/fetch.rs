@@ -137,6 +137,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             parcel: ReplicaMessage::Seek { sought },
         }));
         self.snapshots.fetch = None;
+        self.name_all_concerns();
         self.snapshots.seeking = Some(Seeking {
             from,
             offered,
@@ -155,6 +156,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             out.push(Effect::Receive { snapshot });
         }
         self.snapshots.fetch = Some(fetch);
+        self.name_all_concerns();
     }
 
     /// Handles a fetched snapshot that is complete and durable.

@@ -81,7 +81,8 @@ impl Writes {
         first.add(self.linger.deadline(self.queue.is_empty()));
         first.add(self.held_until());
         if led {
-            first.add(self.again);
+            // It outlasts the batch that it was set for.
+            first.add(self.again.filter(|_| !self.queue.is_empty()));
             first.add(self.held_since.filter(|_| self.has_room_for_next()));
         }
         let has_room = |size| self.has_room_for_forwards(size);
