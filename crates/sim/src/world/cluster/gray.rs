@@ -62,6 +62,9 @@ impl Gray {
                 Cue::Start(other),
             ]),
             _ if world.catalog_needs(host, host) => {}
+            // Only an operator replaces such a primary, and a move needs a leader that works.
+            _ if leader == Some(host)
+                && matches!(entry.policy.write_ack, WriteAck::One | WriteAck::None) => {}
             _ => cues.push(Cue::Stall(Stall::IsReplaced(host, log))),
         }
         cues.push(Cue::Gray(Self::HangDisk(host, false)));
