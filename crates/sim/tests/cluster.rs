@@ -45,14 +45,14 @@ fn a_report_in_flight_from_a_dead_host_approves_no_stop() {
 #[test]
 #[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_backup_that_alone_knows_of_its_removal_is_promoted() {
-    let plan = single_scene(7_305_050);
+    let plan = single_scene(10);
     assert_reaches(&CLUSTER, &plan, "a keeper promoted a backup");
 }
 
 #[test]
 #[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_command_that_hangs_on_all_copies_counts_against_no_host() {
-    let plan = single_scene(428);
+    let plan = single_scene(85);
     assert_reaches(&CLUSTER, &plan, "the copies of a log hung");
 }
 

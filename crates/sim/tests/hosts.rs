@@ -8,7 +8,7 @@ use crate::assert_reaches;
 #[test]
 #[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_follower_may_rest_between_two_ballots_of_one_election() {
-    let plan = HOSTS.draw(77_005_451, &Options::default());
+    let plan = HOSTS.draw(186, &Options::default());
     assert_reaches(
         &HOSTS,
         &plan,
