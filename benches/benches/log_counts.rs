@@ -24,9 +24,9 @@ use tokio::time::sleep;
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 /// Recorded counts of one write to a random log.
-const WRITE: Counts = Counts([8.3, 5.3, 92.5, 283_908.0]);
+const WRITE: Counts = Counts([8.7, 5.6, 94.4, 255_238.0]);
 /// Recorded counts of one second without any call, beyond those of a cluster without logs.
-const IDLE_SECOND: Counts = Counts([328.9, 266.5, 4869.0, 17_188_772.0]);
+const IDLE_SECOND: Counts = Counts([329.0, 266.7, 4873.2, 15_484_748.0]);
 
 const HOSTS: [u64; 3] = [1, 2, 3];
 const LOGS: u64 = 200;
