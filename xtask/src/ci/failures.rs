@@ -50,6 +50,9 @@ const LIVENESS_AND_HEALTH: &[&str] = &[
     "a host that no log needs may stop",
     "a planned stop passes all leads on",
     "an approved stop stops no log",
+    "a disk that hangs is named",
+    "one bad disk or link stops no log",
+    "a step that was taken is not advised again",
     // Shards.
     "the logs follow the catalog after the faults",
     "a shard serves exactly if a write succeeds",

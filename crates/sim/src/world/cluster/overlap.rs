@@ -76,7 +76,11 @@ impl Act {
     pub(super) fn take(&self, world: &mut World<'_>) -> Taken {
         match *self {
             Self::Begin if world.is_stuck() => {}
-            Self::Begin => begin(world),
+            Self::Begin => {
+                // Its orders can bring back an obstacle that a next step has removed.
+                world.cluster_mut().script.orders.clear();
+                begin(world);
+            }
             Self::Play => return play(world),
             Self::Incident(_) if world.usable().is_empty() => {}
             Self::Incident(scene) => {

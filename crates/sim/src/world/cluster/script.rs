@@ -147,7 +147,7 @@ pub(super) struct Script {
     pub(super) is_watching_drop: bool,
     /// Number of copies that were ordered since the scene began.
     pub(super) moves: usize,
-    /// Next steps that the operator has taken with an order.
+    /// Next steps that the operator has taken with an order since the last act began.
     pub(super) orders: Vec<Step>,
 }
 

@@ -52,7 +52,11 @@ impl Stall {
         let replaced = Cue::Stall(Self::IsReplaced(host, log));
         let mut cues = Vec::new();
         match rng.below(7) {
-            0 => cues.extend([hang(&host)].into_iter().chain(named).chain([replaced])),
+            // In most clusters, no other host could take the copy, and a crash loop would end at once.
+            3..=5 if should_leave(world, host, log) => {
+                cues.push(Cue::Stall(Self::CrashLoop(host, log)));
+            }
+            0 | 3..=5 => cues.extend([hang(&host)].into_iter().chain(named).chain([replaced])),
             1 => {
                 cues.push(Cue::Stall(Self::Begin(host, log, never)));
                 cues.extend(named.into_iter().chain([replaced]));
@@ -63,8 +67,6 @@ impl Stall {
                 Cue::Stall(Self::IsShared(log)),
                 Cue::Probe,
             ])),
-            // In most clusters, no other host could take the copy, and this ends at once.
-            3..=5 => cues.push(Cue::Stall(Self::CrashLoop(host, log))),
             _ => {
                 let mut new = world.usable();
                 new.retain(|host| !entry.hosts.contains(host));
