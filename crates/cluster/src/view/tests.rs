@@ -517,6 +517,29 @@ fn the_health_says_why_a_log_keeps_a_copy_too_many() {
 }
 
 #[test]
+fn a_drain_is_advised_only_if_the_catalog_would_take_it() {
+    for (copies, may_drain) in [(4, true), (5, false)] {
+        let mut bench = Bench::new(&[1, 2, 3]);
+        let copy = CopyId::new(LogId::new(2), 0);
+        bench.order(Order::create("b", "k", LogSpec::default().copies(copies)));
+        bench.order(Order::Found {
+            copy,
+            lost: None,
+            founders: ids(&[1, 2, 3, 4, 5][..copies.into()]),
+        });
+        bench.order(Order::Born(copy, 8));
+        bench.reports.retain(|host, _| ![3, 4].contains(host));
+        bench.run(10);
+        let health = bench.health();
+        let findings = health.logs[0].findings.iter();
+        let steps: Vec<_> = findings.flat_map(Finding::steps).collect();
+        let drain = crate::Step::Drain(NodeId(3));
+        assert_eq!(steps.contains(&drain), may_drain, "{steps:?}");
+        assert_eq!(steps.contains(&crate::Step::AddHost), !may_drain);
+    }
+}
+
+#[test]
 fn the_health_says_why_a_silent_read_copy_is_not_replaced() {
     for (silent, is_braked) in [(&[4][..], false), (&[4, 3], true)] {
         let mut bench = Bench::new(&[1, 2, 5]);
