@@ -147,7 +147,7 @@ impl World<'_> {
             Step::NameOtherHosts(log) => {
                 let mut hosts = self.usable();
                 hosts.truncate(cluster.truth.logs.get(log)?.copies.into());
-                Some(Cue::Order(Order::Move(*log, hosts)))
+                (!hosts.is_empty()).then_some(Cue::Order(Order::Move(*log, hosts)))
             }
             _ => None,
         }
