@@ -525,7 +525,7 @@ fn a_drain_is_advised_only_if_the_catalog_would_take_it() {
         bench.order(Order::Found {
             copy,
             lost: None,
-            founders: ids(&[1, 2, 3, 4, 5][..copies.into()]),
+            founders: ids(&[1, 2, 3, 4, 5][..copies]),
         });
         bench.order(Order::Born(copy, 8));
         bench.reports.retain(|host, _| ![3, 4].contains(host));
@@ -533,9 +533,9 @@ fn a_drain_is_advised_only_if_the_catalog_would_take_it() {
         let health = bench.health();
         let findings = health.logs[0].findings.iter();
         let steps: Vec<_> = findings.flat_map(Finding::steps).collect();
-        let drain = crate::Step::Drain(NodeId(3));
+        let drain = Step::Drain(NodeId(3));
         assert_eq!(steps.contains(&drain), may_drain, "{steps:?}");
-        assert_eq!(steps.contains(&crate::Step::AddHost), !may_drain);
+        assert_eq!(steps.contains(&Step::AddHost), !may_drain);
     }
 }
 
