@@ -52,9 +52,9 @@ struct Surroundings {
     configuration: Arc<Configuration>,
     obeys: u64,
     phase: Phase,
-    /// Whether the catalog is confirmed, this host is informed, it is superseded, and its disk hangs.
+    /// Flags, in order: the catalog is confirmed, this host is informed, it is superseded, its disk hangs.
     own: [bool; 4],
-    /// Whether the link to each host is cut, it is silent, and it lacks the catalog.
+    /// Flags for each host, in order: its link is cut, it is silent, it lacks the catalog.
     hosts: Vec<(NodeId, [bool; 3])>,
 }
 
@@ -256,7 +256,7 @@ impl Keeper {
     /// Looks at all that the last turn has left out. It is for simulations.
     ///
     /// # Errors
-    /// What a full round would have done otherwise.
+    /// Returns an error that names the difference if a full round would have done anything else.
     #[doc(hidden)]
     pub fn check_last_turn(&mut self, local: &Local) -> Result<(), String> {
         let settled = self.copies.iter().filter(|it| it.1.settled.is_some());
