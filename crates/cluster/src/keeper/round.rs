@@ -47,15 +47,26 @@ pub(super) struct Rounds {
 
 /// Facts that concern all copies, and come with no report.
 #[derive(Debug, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 struct Surroundings {
     catalog: Arc<Catalog>,
     configuration: Arc<Configuration>,
     obeys: u64,
     phase: Phase,
-    /// Flags, in order: the catalog is confirmed, this host is informed, it is superseded, its disk hangs.
-    own: [bool; 4],
-    /// Flags for each host, in order: its link is cut, it is silent, it lacks the catalog.
-    hosts: Vec<(NodeId, [bool; 3])>,
+    is_confirmed: bool,
+    is_informed: bool,
+    is_superseded: bool,
+    disk_hangs: bool,
+    hosts: Vec<Contact>,
+}
+
+/// What this host knows of another one without a report.
+#[derive(Debug, PartialEq)]
+struct Contact {
+    host: NodeId,
+    is_cut: bool,
+    is_silent: bool,
+    lacks_catalog: bool,
 }
 
 /// All that can change in the state of a copy without troubles.
@@ -67,7 +78,8 @@ pub(super) struct Glance {
     history: Option<u64>,
     version: u16,
     mode: Option<ReplicationMode>,
-    sizes: [u64; 2],
+    snapshot_bytes: u64,
+    bytes: u64,
     sealing: SealStatus,
     archive: Option<(Position, Timestamp, Duration)>,
 }
@@ -96,7 +108,8 @@ impl Glance {
             history: state.history,
             version: state.version,
             mode: state.mode,
-            sizes: [state.snapshot_bytes, facts.bytes],
+            snapshot_bytes: state.snapshot_bytes,
+            bytes: facts.bytes,
             sealing: facts.sealing,
             archive: archive.map(|archive| (archive.position, archive.time, archive.behind)),
         })
@@ -158,7 +171,8 @@ impl Keeper {
     pub(super) fn begin_round(&mut self, local: &Local) -> Round {
         self.rounds.was_uneventful = true;
         self.take_news();
-        let (now, surroundings) = (self.now(), self.surroundings());
+        let now = self.now();
+        let surroundings = self.surroundings();
         let is_full = self.rounds.surroundings.as_ref() != Some(&surroundings)
             || now >= self.rounds.next_full
             || self.phase != Phase::Running;
@@ -235,20 +249,22 @@ impl Keeper {
         let heard = &self.heard;
         let hosts = self.catalog.members().map(|(id, _)| {
             let silence = heard.silent_for(id);
-            let facts = [silence >= LINK_CUT, silence >= SILENCE, heard.is_behind(id)];
-            (id, facts)
+            Contact {
+                host: id,
+                is_cut: silence >= LINK_CUT,
+                is_silent: silence >= SILENCE,
+                lacks_catalog: heard.is_behind(id),
+            }
         });
         Surroundings {
             catalog: Arc::clone(&self.catalog),
             configuration: Arc::clone(&self.configuration),
             obeys: self.obeys(),
             phase: self.phase,
-            own: [
-                self.is_confirmed(),
-                self.is_informed,
-                self.refusals.is_superseded,
-                self.waits_for_disk(CopyId::CATALOG),
-            ],
+            is_confirmed: self.is_confirmed(),
+            is_informed: self.is_informed,
+            is_superseded: self.refusals.is_superseded,
+            disk_hangs: self.waits_for_disk(CopyId::CATALOG),
             hosts: hosts.collect(),
         }
     }
