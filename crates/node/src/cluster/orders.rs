@@ -26,7 +26,8 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ClusterError::NotFound`], or as [`Self::drain`]. After [`ClusterError::TimedOut`], the log
-    /// may be dropped, and still be served by a host that is behind.
+    /// may be dropped, and still be served by a host that is behind. The drop of `NAME (restoring)` is
+    /// refused if that [restore](Self::restore_replacing) ends first.
     ///
     /// # Cancel safety
     /// A cancelled call may still be carried out. Look at the health before you repeat it.
@@ -34,7 +35,13 @@ impl Cluster {
         let found = self.find(name).await?;
         #[cfg(feature = "archive")]
         self.archive_before_drop(name).await;
-        self.order(vec![Order::Drop(found.0)]).await?;
+        // A replacement may take the place of its former log before this order arrives. It then has
+        // another name, and the only state of that name.
+        let order = match found.1.replaces {
+            Some(_) => Order::CancelRestore(found.0),
+            None => Order::Drop(found.0),
+        };
+        self.order(vec![order]).await?;
         self.until_drops_are_known().await?;
         #[cfg(feature = "archive")]
         self.until_end_is_archived(found.0, &found.1).await;

@@ -1,8 +1,12 @@
 //! Backups and restores, also without the quorum of the catalog.
 
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::FutureExt;
 use quorate_core::{Position, Timestamp};
 use quorate_node::simulation::internals::expect_panic;
-use quorate_node::{ClientError, ClusterClient};
+use quorate_node::{ClientError, ClusterClient, ClusterError};
 
 use super::*;
 use crate::process::TICK;
@@ -200,6 +204,33 @@ fn restore_replaces_a_log_while_a_program_creates_it_and_after_it_has_lost_its_q
             .unwrap();
         assert_eq!(sum(&hosts[2], "b").await, 5);
         hosts.stop().await;
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_cancellation_that_comes_after_its_restore_drops_no_log() {
+    run(async || {
+        let hosts = Hosts::start(3).await;
+        let file = hosts.dir.path().join("backup");
+        add(&hosts[1].create("a", spec("raft")).await.unwrap(), 5).await;
+        hosts[1].backup("a", ReadLevel::Local, &file).await.unwrap();
+        let mut cancel = pin!(hosts[2].drop("a (restoring)"));
+        let begin = async {
+            while hosts[2].catalog().find("a (restoring)").is_none() {
+                sleep(Duration::from_millis(1)).await;
+            }
+            // The call looks the name up, and then its caller stands still.
+            assert!(cancel.as_mut().now_or_never().is_none());
+        };
+        let restore = hosts[1].restore_replacing::<Sum>("a", spec("raft"), &file);
+        let (restored, ()) = tokio::join!(restore, begin);
+        assert_eq!(add(&restored.unwrap(), 1).await, 6);
+        assert!(matches!(cancel.await, Err(ClusterError::Refused(_))));
+        assert_eq!(sum(&hosts[3], "a").await, 6);
     });
 }
 
