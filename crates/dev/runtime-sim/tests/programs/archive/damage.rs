@@ -21,6 +21,32 @@ use super::{
     not(tokio_unstable),
     ignore = "long: `cargo xtask ci` runs it optimised"
 )]
+fn a_new_log_fails_a_verification_only_if_it_gets_no_upload() {
+    simulate([0], |world| {
+        let store = start(world, 3, "raft");
+        world.on(1, async move |cluster| {
+            cluster.until_archived("a").await?;
+            store.faults().refused_puts = Some("_piece");
+            create(&cluster, "new", "raft").await?;
+            sleep(2 * SECOND).await;
+            let archive = archive_in(&store);
+            assert_fails(archive.verify(&offline()).await, "never been uploaded");
+            let offline = offline();
+            let (verified, ()) = tokio::join!(archive.verify(&offline), async {
+                sleep(SECOND).await;
+                store.faults().refused_puts = None;
+            });
+            assert_eq!(verified?.len(), 2);
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
 fn no_missing_or_damaged_object_of_an_archive_gives_an_earlier_state() {
     simulate(0..2, |world| {
         let store = start(world, 3, "raft");

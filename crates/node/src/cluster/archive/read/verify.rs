@@ -10,15 +10,18 @@ use crate::archive::format::inventory::{Description, Listed};
 use crate::archive::format::name::Object;
 use crate::archive::format::pack::Packed;
 use crate::archive::moment::{before, wall_time};
+use crate::archive::waiting::LIST_EVERY;
 use crate::archive::{Archive, LogReport, Moment, Point, Result};
 use crate::runtime::tasks::{boxed, spawn_blocking};
 use object_store::path::Path;
+use tokio::time::{Instant, sleep};
 
 impl Archive {
     /// Restores all logs in the store, or those of the [chosen cluster](Self::of_cluster), and keeps
     /// nothing. It loads each base, applies each piece, and compares the digests that a machine has.
     ///
-    /// The cluster may run meanwhile. Moments that it never uploaded are only a note.
+    /// The cluster may run meanwhile. Moments that it never uploaded are only a note. If a log has no
+    /// upload yet, the call waits for one for up to twice the interval and 10 s.
     ///
     /// # Errors
     /// [`Incomplete`](crate::archive::ArchiveError::Incomplete) with each log that has a missing or
@@ -32,6 +35,7 @@ impl Archive {
             return Err(Source::none());
         }
         let batch = Batch::new(self);
+        let uploaded_by = Instant::now() + self.patience();
         let mut packs = Vec::new();
         for source in &sources {
             packs.push(boxed(source.packs(self, None)).await?);
@@ -39,17 +43,40 @@ impl Archive {
         let mut jobs: Vec<Job<'_>> = Vec::new();
         for (source, packs) in sources.iter().zip(&packs) {
             for (key, listed) in &source.inventory.logs {
-                let verified = verify(
-                    key.folder(source.cluster),
-                    listed,
-                    packs.of(*key),
-                    offline,
-                    &batch,
-                );
+                let folder = key.folder(source.cluster);
+                let (packed, batch) = (packs.of(*key), &batch);
+                let verified = async move {
+                    self.await_first_upload(&folder, listed, uploaded_by)
+                        .await?;
+                    verify(folder, listed, packed, offline, batch).await
+                };
                 jobs.push((&listed.description.name, boxed(verified)));
             }
         }
         batch.run(jobs, 1).await
+    }
+
+    /// Gives a log that has only just been created the time for its first upload.
+    async fn await_first_upload(
+        &self,
+        folder: &Path,
+        listed: &Listed,
+        until: Instant,
+    ) -> Result<()> {
+        let is_new = listed.archived == Point::default()
+            && listed.ended.is_none()
+            && !listed.description.is_in_memory();
+        while is_new
+            && Instant::now() < until
+            && History::list(self, folder.clone(), listed, &[])
+                .await?
+                .chain
+                .0
+                .is_empty()
+        {
+            sleep(LIST_EVERY).await;
+        }
+        Ok(())
     }
 }
 
