@@ -6,7 +6,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate::simulation::simulate;
-use quorate::{ErrorKind, LogSpec, NodeId, ReadLevel, SessionConfig};
+use quorate::{
+    Cluster, ClusterConfig, ErrorKind, Finding, LogSpec, NodeId, ReadLevel, SessionConfig,
+};
 use quorate_cluster::Step;
 use quorate_runtime_sim::gray::{Fault, Scene};
 use quorate_runtime_sim::list::List;
@@ -37,6 +39,33 @@ fn strike_each_leader(fault: Fault) {
 )]
 fn a_leader_whose_disk_hangs_stops_no_log() {
     strike_each_leader(Fault::HungDisk);
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_disk_that_hangs_under_idle_logs_lets_no_other_host_stop() {
+    simulate([0], |world| {
+        world.start(3, async |host| {
+            let program = |config: ClusterConfig| config.machine("list", List::default);
+            let cluster = host.start(program).await?;
+            cluster.create::<List>("idle", LogSpec::default()).await?;
+            Ok(())
+        });
+        // By then, no copy has anything left to write.
+        world.wait(SECOND * 20);
+        let may_stop = async |cluster: Cluster| Ok(cluster.ok_to_stop().await);
+        assert_eq!(world.on(1, may_stop), Ok(()));
+        world.hang_disk(3);
+        world.wait(SECOND * 15);
+        assert!(world.on(1, may_stop).is_err());
+        let health = world.health(1).unwrap();
+        let mut steps = health.findings.iter().flat_map(Finding::steps);
+        let is_right = |step| matches!(step, Step::CheckDisk(hosts) if hosts.0 == [NodeId(3)]);
+        assert!(steps.any(is_right), "{health}");
+    });
 }
 
 #[test]
