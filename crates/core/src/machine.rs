@@ -228,6 +228,12 @@ pub trait StateMachine: Sized + Send + 'static {
     /// This must be cheap: let `apply` keep it up to date.
     fn digest(&self) -> u64;
 
+    /// Returns the state as CBOR, which has the names of its fields. `None` if it has no serde.
+    #[doc(hidden)]
+    fn state_as_cbor(&self) -> Option<Vec<u8>> {
+        None
+    }
+
     /// Returns the version of the digest. The default is 1.
     ///
     /// Members compare their digests twice a second, and one whose digest differs from that of the majority rebuilds its state.

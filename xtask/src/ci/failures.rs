@@ -62,6 +62,8 @@ const LIVENESS_AND_HEALTH: &[&str] = &[
     "no client hangs",
     "the cluster has not settled",
     "all orders have ended",
+    "a failover is as quick as ever",
+    "the next steps meet all goals",
 ];
 
 /// Returns the largest number of failures of liveness or health that does not block.

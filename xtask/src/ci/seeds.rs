@@ -48,8 +48,8 @@ const HOSTS: [Kind; 3] = [
 ];
 /// Runs of the real `Cluster` and its clients.
 const RUNTIME: [Kind; 2] = [
-    log("runtime", 60, 200),
-    kind("archive", "runtime --archive", 20, 60),
+    log("runtime", 150, 400),
+    kind("archive", "runtime --archive", 80, 200),
 ];
 const SHARDS: Kind = log("shards", 150, 200);
 
@@ -84,11 +84,13 @@ pub(super) fn steps(from: u32) -> Vec<Step> {
         steps.push(fixed(kind.name, SIM, &log, kind.fixed));
     }
     for kind in &RUNTIME {
-        steps.push(fixed(kind.name, RUNTIME_SIM, kind.log, kind.fixed));
+        let log = format!("{} --coverage", kind.log);
+        steps.push(fixed(kind.name, RUNTIME_SIM, &log, kind.fixed));
     }
     steps.extend([
         fixed(SHARDS.name, SHARD_SIM, "shards --coverage", SHARDS.fixed),
         fixed("runtime-twice", RUNTIME_SIM, "runtime --twice", 8),
+        fixed("archive-twice", RUNTIME_SIM, "runtime --archive --twice", 8),
         fixed("modes", SIM, MODES, 40),
         fixed("unsafe-disks", SIM, &format!("{single} --unsafe-disks"), 40),
         fixed("short-lists", SIM, &short_lists, SHORT_LIST_SEEDS),

@@ -288,6 +288,14 @@ impl<T: TypedStateMachine> StateMachine for T {
     fn digest(&self) -> u64 {
         digest::of(self)
     }
+
+    fn state_as_cbor(&self) -> Option<Vec<u8>> {
+        Some(
+            encoding::to_cbor(self)
+                .ok()?
+                .split_off(encoding::CBOR.len()),
+        )
+    }
 }
 
 fn decode_state<T: TypedStateMachine>(reader: &mut Reader<'_>) -> Result<T, String> {

@@ -6,21 +6,24 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::archive::{Archive, Moment, Offline, Span};
+use quorate::archive::{Archive, ArchiveError, Moment, Offline, Span};
 use quorate::core::{Timestamp, decode_command};
-use quorate::simulation::internals::root;
+use quorate::simulation::internals::{reach, root, wall_time};
 use quorate::simulation::{Outcome, elapsed};
 use quorate::{Cluster, Position};
 use quorate_runtime_sim::list::List;
 use quorate_runtime_sim::store::FaultyStore;
 use tokio::time::sleep;
 
-use crate::clients::Dice;
-use crate::operator::read;
-use crate::scene::{KIND, MAIN};
+use crate::book::Book;
+use crate::dice::Dice;
+use crate::restores::read;
+use crate::scene::{MAIN, machines};
 
 /// Number of the random indexes of a span that are restored, beside its ends.
 const SAMPLES: usize = 8;
+/// Largest difference between log time and a wall clock.
+const CLOCKS_DIFFER_BY: Duration = Duration::from_secs(2);
 
 pub(crate) struct Archives {
     pub(crate) store: FaultyStore,
@@ -38,7 +41,7 @@ impl Archives {
         let store = FaultyStore::new(dice.below(u64::MAX));
         let mut for_uploads = Archive::new(Arc::new(store.clone()));
         store.faults().refuses_deletes = dice.below(8) == 0;
-        let mut window = Duration::MAX;
+        let mut window = Duration::from_secs(7 * 24 * 3600);
         // The other runs have the settings that users get.
         if dice.below(4) > 0 {
             window = Duration::from_secs(4 << dice.below(5));
@@ -57,7 +60,10 @@ impl Archives {
     }
 
     fn frozen(&self) -> Archive {
-        Archive::new(Arc::new(self.store.inner.fork()))
+        let archive = Archive::new(Arc::new(self.store.inner.fork()));
+        archive
+            .keep(self.window)
+            .upload_every(Duration::from_secs(1))
     }
 
     /// Compares the health of a host with the store, again and again.
@@ -88,8 +94,7 @@ impl Archives {
             end.map(|end| end.position) >= highest,
             "what is called archived can be restored: {highest:?} is not in {spans:?}"
         );
-        // Log time is at most a moment ahead of the wall clocks.
-        let now = quorate::simulation::internals::wall_time() + Duration::from_secs(2);
+        let now = wall_time() + CLOCKS_DIFFER_BY;
         let is_recent =
             |time: &Timestamp| now.saturating_sub(Duration::from_millis(time.0)) < self.window;
         if let Some((oldest, _)) = promised.iter().find(|(_, time)| is_recent(time)) {
@@ -101,8 +106,8 @@ impl Archives {
     }
 
     /// Checks all that was ever offered against the last state, of which each earlier one is a start.
-    pub(crate) async fn check(&self, cluster: &Cluster, state: &List) -> Outcome {
-        let position = cluster.until_archived(MAIN).await?;
+    pub(crate) async fn check(&self, cluster: &Cluster, state: &List, book: &Book) -> Outcome {
+        let position = until_archived(cluster, MAIN).await;
         let last = self.frozen();
         let end = last
             .spans(MAIN)
@@ -114,56 +119,144 @@ impl Archives {
             "the archive catches up: {end:?} is before {position}"
         );
         for archive in self.remains.take().into_values().chain([last]) {
-            for span in archive.spans(MAIN).await? {
-                self.check_span(&archive, span, state).await?;
+            verify(&archive).await;
+            let spans = archive.spans(MAIN).await?;
+            for span in &spans {
+                check_commands(&archive, *span, state).await?;
+                self.check_states(&archive, *span, state).await?;
+                check_edges(&archive, *span, &spans, state, book).await;
             }
         }
         Ok(())
     }
 
-    async fn check_span(&self, archive: &Archive, span: Span, state: &List) -> Outcome {
-        let offline = Offline::new(root().join("offline"), |config| {
-            config.machine(KIND, List::default)
-        });
-        let path = root().join("exported");
-        let length_at = |index: u64| state.items.partition_point(|item| item.index <= index);
+    async fn check_states(&self, archive: &Archive, span: Span, state: &List) -> Outcome {
         let first = span.first.position.0;
         let last = span.last.position.0;
-        let at = |index| Moment::Index(Position(index));
-
-        let commands = archive.commands(MAIN, at(first + 1), at(last)).await?;
-        let listed = commands.iter().map(|entry| {
-            let (id, _): (u64, String) = decode_command(&entry.command).expect("a command");
-            (entry.position.0, id)
-        });
-        let applied = state.items[length_at(first)..length_at(last)].iter();
-        assert!(
-            listed.eq(applied.map(|item| (item.index, item.id))),
-            "the archive lists the applied commands: {span}"
-        );
-
         let samples = (0..SAMPLES).map(|_| first + self.dice.below(last + 1 - first));
-        let mut wanted: Vec<_> = samples
-            .chain([first, last])
-            .map(|index| (at(index), index))
-            .collect();
-        let ends = commands
-            .windows(2)
-            .filter(|pair| pair[0].time < pair[1].time);
-        for pair in ends.step_by(commands.len() / 4 + 1) {
-            wanted.extend(
-                pair[0]
-                    .time
-                    .map(|time| (Moment::Time(time), pair[0].position.0)),
-            );
+        let mut moments: Vec<_> = samples.chain([first, last]).map(at).collect();
+        // Further entries may have the time of the last one.
+        let times = span.first.time.0..span.last.time.0;
+        let mut inner = state.times.clone();
+        inner.retain(|time| times.contains(&(time - 1)) && times.contains(time));
+        for _ in 0..SAMPLES / 2 {
+            let time = self.dice.pick(&inner).map(|time| time - self.dice.below(2));
+            moments.extend(time.map(|time| Moment::Time(Timestamp(time))));
         }
-        for (moment, index) in wanted {
-            archive.export(MAIN, moment, &offline, &path).await?;
-            assert!(
-                read(&path)?.items == state.items[..length_at(index)],
-                "a restore gives the state that the log had: not at {moment}"
-            );
+        for moment in &moments {
+            let restored = archive.state::<List>(MAIN, *moment, &offline()).await?;
+            check_moment(&restored, *moment, state);
         }
+        let path = root().join("exported");
+        archive.export(MAIN, moments[0], &offline(), &path).await?;
+        check_moment(&read(&path)?, moments[0], state);
         Ok(())
+    }
+}
+
+/// Waits until the archive has all writes to a log. An upload may outlast the deadline of a run.
+pub(crate) async fn until_archived(cluster: &Cluster, name: &str) -> Position {
+    loop {
+        match cluster.until_archived(name).await {
+            Ok(position) => return position,
+            Err(error) => assert!(error.is_retryable(), "the archive catches up: {error}"),
+        }
+    }
+}
+
+fn offline() -> Offline {
+    Offline::new(root().join("offline"), machines)
+}
+
+const fn at(index: u64) -> Moment {
+    Moment::Index(Position(index))
+}
+
+/// Returns the number of the items that a log had at a moment.
+fn length_at(moment: Moment, state: &List) -> usize {
+    match moment {
+        Moment::Index(index) => state.items.partition_point(|item| item.index <= index.0),
+        Moment::Time(time) => state.times.partition_point(|own| *own <= time.0),
+        _ => state.items.len(),
+    }
+}
+
+fn check_moment(restored: &List, moment: Moment, state: &List) {
+    assert!(
+        restored.items == state.items[..length_at(moment, state)],
+        "a restore gives the state that the log had: not at {moment}, where it ends with {:?}",
+        restored.last()
+    );
+}
+
+/// Does the same for a time at which the archive may take the log for idle. A command that has waited
+/// for its quorum then has an earlier log time, and is committed later.
+fn check_time(restored: &List, moment: Moment, state: &List, book: &Book) {
+    let Moment::Time(time) = moment else { return };
+    let age = wall_time().saturating_sub(Duration::from_millis(time.0));
+    let lengths = book.latest_since(age + CLOCKS_DIFFER_BY).length..=length_at(moment, state);
+    assert!(
+        lengths.contains(&restored.items.len()) && state.items.starts_with(&restored.items),
+        "a restore gives the state that the log had: not at {moment}, where it ends with {:?}",
+        restored.last()
+    );
+}
+
+/// Verifies a copy of the store. A log that was new when that was made never gets its first upload.
+async fn verify(archive: &Archive) {
+    let Err(error) = archive.verify(&offline()).await else {
+        return;
+    };
+    let is_new = |(_, error): &(String, ArchiveError)| matches!(error, ArchiveError::Unavailable { spans, .. } if spans.is_empty());
+    assert!(
+        matches!(&error, ArchiveError::Incomplete { failed, .. } if failed.iter().all(is_new)),
+        "a sound archive can be read: {error}"
+    );
+}
+
+async fn check_commands(archive: &Archive, span: Span, state: &List) -> Outcome {
+    let [first, last] = [span.first, span.last].map(|end| end.position.0);
+    let commands = archive.commands(MAIN, at(first + 1), at(last)).await?;
+    let listed = commands.iter().map(|entry| {
+        let (id, _): (u64, String) = decode_command(&entry.command).expect("a command");
+        (entry.position.0, id)
+    });
+    let applied = &state.items[length_at(at(first), state)..length_at(at(last), state)];
+    assert!(
+        listed.eq(applied.iter().map(|item| (item.index, item.id))),
+        "the archive lists the applied commands: {span}"
+    );
+    Ok(())
+}
+
+/// Asks for the moments just outside a span. None may give the nearest state instead.
+async fn check_edges(archive: &Archive, span: Span, all: &[Span], state: &List, book: &Book) {
+    let Span { first, last, .. } = span;
+    let next_time = state.times.iter().find(|time| **time > last.time.0);
+    let times = [first.time.0.saturating_sub(1), last.time.0 + 1].into_iter();
+    let times = times.chain(next_time.copied());
+    let times = times.map(|time| Moment::Time(Timestamp(time)));
+    let indexes = [first.position.0.checked_sub(1), Some(last.position.0 + 1)];
+    for moment in indexes.into_iter().flatten().map(at).chain(times) {
+        let is_offered = all.iter().any(|span| match moment {
+            Moment::Index(index) => (span.first.position..=span.last.position).contains(&index),
+            _ => true,
+        });
+        match archive.state::<List>(MAIN, moment, &offline()).await {
+            Ok(restored) if matches!(moment, Moment::Time(_)) => {
+                check_time(&restored, moment, state, book)
+            }
+            Ok(restored) if is_offered => check_moment(&restored, moment, state),
+            Err(ArchiveError::Unavailable { .. }) => {}
+            other => panic!("a moment outside the spans is refused: {moment} gives {other:?}"),
+        }
+    }
+    if let Some(next) = all.iter().find(|next| next.first.position > last.position) {
+        reach("the archive has a gap");
+        let (from, to) = (at(first.position.0), at(next.last.position.0));
+        assert!(
+            archive.commands(MAIN, from, to).await.is_err(),
+            "a list of commands has no gap: {all:?}"
+        );
     }
 }

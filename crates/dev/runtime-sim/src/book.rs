@@ -3,22 +3,33 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
+use std::time::Duration;
 
-use quorate::{Applied, ClientError};
+use quorate::simulation::elapsed;
+use quorate::simulation::internals::reach;
+use quorate::{Applied, Client, ClientError, ReadLevel};
 use quorate_runtime_sim::list::{Item, List};
+
+use crate::errors::check_kind;
 
 #[derive(Default)]
 pub(crate) struct Book {
-    /// Number of the commands that were sent.
-    sent: Cell<u64>,
-    /// Each item that a client has seen, by its place.
-    seen: RefCell<BTreeMap<usize, Item>>,
+    /// Number of the commands that were sent to any log.
+    counter: Rc<Cell<u64>>,
+    /// Commands that were sent to this log, each with `true` if that was replaced by then.
+    sent: RefCell<BTreeMap<u64, bool>>,
+    /// Each item that a client has seen, by its place, and the time at which the first has.
+    seen: RefCell<BTreeMap<usize, (Item, Duration)>>,
     /// Commands that will never be applied, by the word of their errors.
     refused: RefCell<BTreeMap<u64, ClientError>>,
     /// The living clients.
     progress: RefCell<Vec<Weak<Progress>>>,
     /// `true` once no further command may be sent.
     pub(crate) is_closed: Cell<bool>,
+    /// `true` once an operator has begun to drop or replace the log.
+    pub(crate) may_end: Cell<bool>,
+    /// `true` once a replacement has succeeded.
+    pub(crate) is_replaced: Cell<bool>,
 }
 
 /// Length of the list as one client has last seen it.
@@ -28,23 +39,39 @@ pub(crate) struct Progress {
 }
 
 impl Book {
+    pub(crate) fn new(counter: Rc<Cell<u64>>) -> Rc<Self> {
+        Rc::new(Self {
+            counter,
+            ..Self::default()
+        })
+    }
+
+    pub(crate) fn counter(&self) -> Rc<Cell<u64>> {
+        Rc::clone(&self.counter)
+    }
+
     pub(crate) fn next_id(&self) -> u64 {
-        self.sent.set(self.sent.get() + 1);
-        self.sent.get()
+        self.counter.update(|count| count + 1);
+        let id = self.counter.get();
+        self.sent.borrow_mut().insert(id, self.is_replaced.get());
+        id
     }
 
     /// Returns the latest item that anybody has seen. Each call that begins now comes after it.
     pub(crate) fn latest(&self) -> Item {
-        self.seen
-            .borrow()
-            .values()
-            .next_back()
-            .copied()
-            .unwrap_or_default()
+        self.latest_since(Duration::ZERO)
+    }
+
+    /// Returns the latest item that anybody had seen this long ago.
+    pub(crate) fn latest_since(&self, age: Duration) -> Item {
+        let seen = self.seen.borrow();
+        let found = seen.values().rfind(|(_, time)| *time + age <= elapsed());
+        found.map(|(item, _)| *item).unwrap_or_default()
     }
 
     pub(crate) fn see(&self, item: Item, how: &str) {
-        let known = *self.seen.borrow_mut().entry(item.length).or_insert(item);
+        let mut seen = self.seen.borrow_mut();
+        let (known, _) = *seen.entry(item.length).or_insert((item, elapsed()));
         assert!(
             known == item,
             "all clients see one order: {how} has {item:?}, not {known:?}"
@@ -59,7 +86,7 @@ impl Book {
             "reads are linearizable: {how} has {item:?} after {floor:?}"
         );
         let seen = self.seen.borrow().get(&(item.length + 1)).copied();
-        let indexes = item.index..seen.map_or(u64::MAX, |next| next.index);
+        let indexes = item.index..seen.map_or(u64::MAX, |(next, _)| next.index);
         assert!(
             indexes.contains(&read.position.0),
             "an answer has its log index: {how} has {read:?}"
@@ -80,11 +107,15 @@ impl Book {
                     item.id == id,
                     "a command gets its own reply: {id} got {item:?}"
                 );
+                assert!(
+                    !self.sent.borrow()[&id],
+                    "a log that was replaced takes no write: it has taken {item:?}"
+                );
                 self.see_since(floor, &applied, "a reply");
             }
             Err(error) if error.may_have_applied() => {}
             Err(error) => {
-                check_error(&error);
+                self.check_error(&error);
                 self.refused.borrow_mut().insert(id, error);
             }
         }
@@ -123,12 +154,42 @@ impl Book {
             }
         }
     }
-}
 
-/// Checks the error of a call that had no effect, to a log that exists.
-pub(crate) fn check_error(error: &ClientError) {
-    assert!(
-        error.is_retryable(),
-        "faults cause only retryable errors: {error:?}"
-    );
+    /// Reads the whole state, and checks it.
+    pub(crate) async fn read_state(&self, log: &Client<List>) -> Result<List, ClientError> {
+        let floor = self.latest();
+        let Applied { position, reply } = log.state(ReadLevel::Linearizable).await?;
+        self.check_state(&reply);
+        let last = Applied {
+            position,
+            reply: reply.last(),
+        };
+        self.see_since(floor, &last, "a state");
+        Ok(reply)
+    }
+
+    /// Returns the items with which a restore has begun this log.
+    pub(crate) fn inherited<'a>(&self, list: &'a List) -> &'a [Item] {
+        let sent = self.sent.borrow();
+        let is_foreign = |item: &Item| !sent.contains_key(&item.id);
+        let last = list.items.iter().rposition(is_foreign);
+        &list.items[..last.map_or(0, |place| place + 1)]
+    }
+
+    /// Returns `true` if these items are the whole log, as far as anybody has seen it.
+    pub(crate) fn is_all(&self, items: &[Item]) -> bool {
+        let seen = self.seen.borrow();
+        let mut known = seen.values().filter(|(item, _)| item.length > 0);
+        known.all(|(item, _)| items.get(item.length - 1) == Some(item))
+    }
+
+    /// Checks the error of a call that had no effect.
+    #[track_caller]
+    pub(crate) fn check_error(&self, error: &ClientError) {
+        if *error == ClientError::Gone && self.may_end.get() {
+            reach("a client is told that its log is gone");
+        } else {
+            check_kind(error.kind(), error);
+        }
+    }
 }

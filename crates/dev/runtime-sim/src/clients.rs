@@ -1,69 +1,21 @@
-//! Writers, readers, feeds and watches of the main log. They also idle, cancel their calls, and
+//! Writers, readers, feeds and watches of one log. They also idle, cancel their calls, and
 //! leave them unpolled.
 
-use std::cell::{Cell, RefCell};
-use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate::core::Rng;
 use quorate::simulation::elapsed;
-use quorate::{Applied, Client, Feed, FeedError, Position, ReadLevel};
+use quorate::{Applied, Client, ClientError, Feed, FeedError, Position, ReadLevel};
 use quorate_runtime_sim::list::{Item, List};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use crate::book::{Book, Progress, check_error};
+use crate::book::{Book, Progress};
+use crate::dice::{Dice, Subject};
 
-/// Longest time for which a client does nothing.
-pub(crate) const IDLE_MAX: Duration = Duration::from_secs(8);
-
-/// Chance of the callers of a run.
-pub(crate) struct Dice {
-    rng: RefCell<Rng>,
-    /// `true` once callers neither idle nor mistreat their calls, so that any delay is the cluster's.
-    pub(crate) is_calm: Cell<bool>,
-}
-
-impl Dice {
-    pub(crate) fn new(seed: u64) -> Rc<Self> {
-        Rc::new(Self {
-            rng: Rng::new(seed).into(),
-            is_calm: false.into(),
-        })
-    }
-
-    pub(crate) fn below(&self, bound: u64) -> u64 {
-        self.rng.borrow_mut().below(bound)
-    }
-
-    pub(crate) fn millis(&self, bound: u64) -> Duration {
-        Duration::from_millis(self.below(bound))
-    }
-
-    /// Awaits a call. Now and then it drops the call, or does not poll it for a while.
-    pub(crate) async fn mistreat<T>(&self, call: impl Future<Output = T>) -> Option<T> {
-        let mut call = pin!(call);
-        let treatment = self.below(16);
-        if treatment < 3 && !self.is_calm.get() {
-            if let Ok(done) = timeout(self.millis(20), &mut call).await {
-                return Some(done);
-            } else if treatment > 0 {
-                return None;
-            }
-            sleep(self.millis(IDLE_MAX.as_millis() as u64)).await;
-        }
-        Some(call.await)
-    }
-
-    async fn think(&self, millis: u64) {
-        let time = match self.below(60) {
-            0 if !self.is_calm.get() => IDLE_MAX,
-            1..20 => Duration::ZERO,
-            _ => self.millis(millis),
-        };
-        sleep(time).await;
-    }
-}
+/// Age that a bounded read may have.
+const BOUND: Duration = Duration::from_millis(500);
+/// Pause after an error. A call that fails on its own host takes no virtual time.
+const AFTER_ERROR: Duration = Duration::from_millis(50);
 
 /// The callers within one process.
 pub(crate) struct Callers {
@@ -86,6 +38,12 @@ impl Callers {
             self.watch(0),
             self.watch(tag)
         );
+    }
+
+    async fn on_error(&self, error: &ClientError) {
+        tracing::debug!(caller = self.name, %error, "a call has failed");
+        self.book.check_error(error);
+        sleep(AFTER_ERROR).await;
     }
 
     async fn write(&self) {
@@ -112,13 +70,18 @@ impl Callers {
     async fn read(&self) {
         let progress = self.book.follow(format!("the reader of {}", self.name));
         loop {
-            let floor = self.book.latest();
+            let latest = self.book.latest();
+            let (options, floor) = match self.dice.below(4) {
+                0 => (ReadLevel::Local.after(Position(latest.index)), latest),
+                1 => (
+                    ReadLevel::Bounded(BOUND).into(),
+                    self.book.latest_since(BOUND),
+                ),
+                2 => (ReadLevel::Lease.into(), latest),
+                _ => (ReadLevel::Linearizable.into(), latest),
+            };
             let tag = self.dice.below(1000);
             let read = async {
-                let options = match self.dice.below(2) {
-                    0 => ReadLevel::Local.after(Position(floor.index)),
-                    _ => ReadLevel::Linearizable.into(),
-                };
                 match self.dice.below(6) {
                     0 => self.client.state(options).await.map(|state| {
                         self.book.check_state(&state.reply);
@@ -137,7 +100,7 @@ impl Callers {
                         .see_since(floor, &untagged(&answer, tag), "a read");
                     progress.length.set(answer.reply.1.length);
                 }
-                Some(Err(error)) => check_error(&error),
+                Some(Err(error)) => self.on_error(&error).await,
                 None => {}
             }
             self.dice.think(1000).await;
@@ -145,6 +108,9 @@ impl Callers {
     }
 
     async fn feed(&self) {
+        if !self.dice.has(Subject::Feeds) {
+            return;
+        }
         let progress = self.book.follow(format!("the feed of {}", self.name));
         let mut feed = self.client.feed(Position(1));
         loop {
@@ -164,7 +130,7 @@ impl Callers {
                     self.dice.think(1000).await;
                     self.skip(&mut feed, &progress).await;
                 }
-                Some(Err(FeedError::Client(error))) => check_error(&error),
+                Some(Err(FeedError::Client(error))) => self.on_error(&error).await,
                 Some(Err(error)) => {
                     panic!("faults cause only retryable errors: a feed got {error:?}")
                 }
@@ -177,7 +143,9 @@ impl Callers {
     }
 
     async fn skip(&self, feed: &mut Feed<List>, progress: &Progress) {
-        if let Some(Ok(state)) = self.dice.mistreat(feed.skip_to_state()).await {
+        let skipped = self.dice.mistreat(feed.skip_to_state()).await;
+        sleep(AFTER_ERROR).await;
+        if let Some(Ok(state)) = skipped {
             self.book.check_state(&state);
             let before = progress.length.replace(state.items.len());
             assert!(
@@ -188,6 +156,9 @@ impl Callers {
     }
 
     async fn watch(&self, tag: u64) {
+        if !self.dice.has(Subject::Watches) {
+            return;
+        }
         let progress = self.book.follow(format!("a watch of {}", self.name));
         loop {
             let floor = self.book.latest();
@@ -207,7 +178,7 @@ impl Callers {
                         last = Some(length);
                         progress.length.set(length);
                     }
-                    Some(Err(error)) => check_error(&error),
+                    Some(Err(error)) => self.on_error(&error).await,
                     None if self.dice.below(2) == 0 => break,
                     None => {}
                 }

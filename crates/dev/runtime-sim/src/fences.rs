@@ -12,6 +12,7 @@ use crate::scene::MAIN;
 
 /// Longest time for which a host may keep its fence after another has got a higher one.
 const OVERLAP_MAX: Duration = Duration::from_secs(15);
+const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(crate) struct Fences {
@@ -24,19 +25,32 @@ pub(crate) struct Fences {
 impl Fences {
     pub(crate) async fn follow(&self, cluster: &Cluster) -> Outcome {
         let mut leadership = cluster.leadership(MAIN).await?;
+        let mut looked_at = elapsed();
+        // A host that was paused needs time to learn of its successor.
+        let mut running_since = looked_at;
         loop {
             let fence = *leadership.borrow_and_update();
             self.held.borrow_mut().insert(cluster.id(), fence);
             if let Some(fence) = fence {
-                self.check(cluster.id(), fence);
+                if elapsed() > looked_at + LOOK_EVERY * 2 {
+                    running_since = elapsed();
+                }
+                self.check(cluster.id(), fence, running_since);
             }
-            if let Ok(changed) = timeout(Duration::from_secs(1), leadership.changed()).await {
-                changed?;
+            looked_at = elapsed();
+            if let Ok(Err(_)) = timeout(LOOK_EVERY, leadership.changed()).await {
+                self.held.borrow_mut().remove(&cluster.id());
+                let end = timeout(OVERLAP_MAX, cluster.stopped()).await;
+                assert!(
+                    end.is_ok(),
+                    "the channel of a fence lasts as long as its host"
+                );
+                return Ok(());
             }
         }
     }
 
-    fn check(&self, host: NodeId, fence: Position) {
+    fn check(&self, host: NodeId, fence: Position, running_since: Duration) {
         let mut given = self.given.borrow_mut();
         let (owner, _) = *given.entry(fence).or_insert((host, elapsed()));
         assert!(
@@ -45,10 +59,17 @@ impl Fences {
         );
         for (higher, (other, since)) in given.range(fence.next()..) {
             assert!(
-                *other != host && elapsed() < *since + OVERLAP_MAX,
+                *other != host && elapsed() < running_since.max(*since) + OVERLAP_MAX,
                 "fences rise: host {host} has {fence}, and host {other} has had {higher} since {since:?}"
             );
         }
+    }
+
+    /// Returns the highest fence so far, and its host.
+    pub(crate) fn highest(&self) -> (Position, NodeId) {
+        let given = self.given.borrow();
+        let (fence, (host, _)) = given.last_key_value().expect("the log has had a leader");
+        (*fence, *host)
     }
 
     /// Returns `true` if only the highest fence is held.

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct List {
     pub items: Vec<Item>,
+    /// Log time of each item.
+    pub times: Vec<u64>,
 }
 
 /// An applied command.
@@ -31,6 +33,7 @@ impl TypedStateMachine for List {
     const COMPARED: bool = true;
 
     fn apply(&mut self, at: ApplyContext, (id, _): Self::Command) -> Item {
+        self.times.push(at.time.0);
         self.items.push(Item {
             length: self.items.len() + 1,
             id,

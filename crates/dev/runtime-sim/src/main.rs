@@ -3,28 +3,44 @@
 //! | file | job |
 //! |---|---|
 //! | `scene.rs` | hosts, faults and the end of one run |
+//! | `dice.rs` | chance, and the kinds of calls that a run has |
 //! | `list.rs` | the state machine |
 //! | `book.rs` | what clients were told, and the checks of that |
+//! | `errors.rs` | the errors that faults may cause |
 //! | `clients.rs` | writers, readers, feeds and watches |
-//! | `fences.rs` | leaders and their fences |
-//! | `operator.rs` | orders, backups and restores |
+//! | `fences.rs`, `led.rs` | leaders, their fences and their tasks |
+//! | `operator.rs` | orders that keep the state of each log |
+//! | `restores.rs`, `tenants.rs` | orders that give a name another log, and the checks of those logs |
+//! | `bank.rs` | a tenant on SQLite |
+//! | `afterwards.rs` | orders and a failover after the faults |
 //! | `stopping.rs`, `fragile.rs` | a command that stops its log, and the state machine that fails at it |
 //! | `gray/` | faults that stand, the truth of the health, and an operator who takes its steps |
 //! | `archives.rs`, `store.rs` | the checks of an archive, and its unreliable store |
+//! | `disaster.rs` | the restore of a whole cluster |
+//! | `coverage.rs` | the rare states that some seed has to reach |
 
+mod afterwards;
 mod archives;
+mod bank;
 mod book;
 mod clients;
+mod coverage;
+mod dice;
+mod disaster;
+mod errors;
 mod fences;
+mod led;
 mod operator;
+mod restores;
 mod scene;
 mod stopping;
+mod tenants;
 
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
-use std::{fmt, thread};
+use std::{env, fmt, thread};
 
 use clap::Parser;
 use quorate::simulation::{Simulation, elapsed, run_seed};
@@ -32,8 +48,11 @@ use quorate_runtime_sim::gray;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 
+use crate::coverage::Coverage;
+
 /// Run a real cluster and its clients under faults, one run for each seed.
 #[derive(Parser)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 struct Arguments {
     /// Log to simulate. It cannot be combined with other logs.
     #[arg(long, value_parser = ["runtime"])]
@@ -53,9 +72,15 @@ struct Arguments {
     /// Let the hosts upload to an archive whose store is slow and fails.
     #[arg(long)]
     archive: bool,
-    /// Run each seed twice, and fail if the traces differ.
+    /// Run each seed again in another process, and fail if the traces differ.
     #[arg(long)]
     twice: bool,
+    /// Print the hash of each trace.
+    #[arg(long)]
+    hashes: bool,
+    /// Print how many seeds have reached each rare state, and fail if one is missing.
+    #[arg(long)]
+    coverage: bool,
     /// Stop after this number of failures.
     #[arg(long, default_value_t = 5)]
     failures: u64,
@@ -66,20 +91,25 @@ struct Arguments {
 
 impl Arguments {
     /// Returns `true` if the seed has passed.
-    fn run(&self, seed: u64) -> bool {
+    fn run(&self, seed: u64, coverage: &Coverage) -> bool {
         let mut scene = |world: &mut Simulation| {
             if seed % 5 == 4 && !self.archive {
                 gray::run(world);
             } else {
                 scene::run(world, self.archive);
             }
+            coverage.add(world.reached());
         };
-        let mut run = || run_seed(seed, &mut scene);
-        match run() {
-            Ok(hash) if self.twice && run().ok() != Some(hash) => {
+        match run_seed(seed, &mut scene) {
+            Ok(hash) if self.twice && !self.repeats(seed, hash) => {
                 println!("FAILED seed {seed} after 0 s: two runs have the same trace: they differ");
             }
-            Ok(_) => return true,
+            Ok(hash) => {
+                if self.hashes {
+                    println!("{seed} {hash:016x}");
+                }
+                return true;
+            }
             Err(failure) => {
                 if self.replay.is_some() {
                     print!("{}", failure.events);
@@ -90,6 +120,16 @@ impl Arguments {
         let archive = if self.archive { " --archive" } else { "" };
         println!("  cargo xtask sim --log runtime{archive} --replay {seed} --trace");
         false
+    }
+
+    /// Returns `true` if a new process has this trace, too. It has other addresses, other seeds of
+    /// its hash maps, and no earlier runs.
+    fn repeats(&self, seed: u64, hash: u64) -> bool {
+        let mut again = Command::new(env::current_exe().expect("this program has a file"));
+        again.args(["--hashes", "--replay", &seed.to_string()]);
+        again.args(self.archive.then_some("--archive"));
+        let printed = again.output().expect("this program starts").stdout;
+        printed.starts_with(format!("{seed} {hash:016x}").as_bytes())
     }
 }
 
@@ -115,13 +155,14 @@ fn main() -> ExitCode {
         .map_or((arguments.from, arguments.seeds), |seed| (seed, 1));
     let taken = AtomicU64::new(0);
     let failures = AtomicU64::new(0);
+    let coverage = Coverage::default();
     let work = || {
         while failures.load(Relaxed) < arguments.failures.max(1) {
             let number = taken.fetch_add(1, Relaxed);
             if number >= count {
                 return;
             }
-            if !arguments.run(first.wrapping_add(number)) {
+            if !arguments.run(first.wrapping_add(number), &coverage) {
                 failures.fetch_add(1, Relaxed);
             }
         }
@@ -137,5 +178,6 @@ fn main() -> ExitCode {
     let failures = failures.into_inner();
     let rate = seeds as f64 / began.elapsed().as_secs_f64();
     println!("runtime: {seeds} seeds, {rate:.1} seeds/s, {failures} failures");
-    ExitCode::from(u8::from(failures > 0))
+    let lacks_states = arguments.coverage && !coverage.report(arguments.archive);
+    ExitCode::from(u8::from(failures > 0 || lacks_states))
 }

@@ -4,20 +4,30 @@ use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use quorate::simulation::internals::{pausable, root};
 use quorate::simulation::{Outcome, SimulatedHost, Simulation};
 use quorate::{
-    Applied, ClientConfig, Cluster, ClusterClient, LogSpec, Policy, ReadLevel, SessionConfig,
+    Client, ClientConfig, Cluster, ClusterClient, ClusterConfig, LogSpec, Policy, SessionConfig,
 };
 use quorate_runtime_sim::fragile::Fragile;
 use quorate_runtime_sim::list::List;
+use quorate_sqlite::Sqlite;
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 
+use crate::afterwards;
 use crate::archives::Archives;
+use crate::bank::Bank;
 use crate::book::Book;
-use crate::clients::{Callers, Dice, IDLE_MAX};
+use crate::clients::Callers;
+use crate::dice::{Dice, IDLE_MAX, Subject};
+use crate::disaster::{self, Disaster};
+use crate::errors::{HAS_FULL_DISKS, LEAVING, check_kind};
 use crate::fences::Fences;
-use crate::operator::{Operator, SideLogs, draw_policy};
+use crate::led::LedTasks;
+use crate::operator::{Operator, undo_impossible_goals};
 use crate::stopping::Stopping;
+use crate::tenants::{Tenants, visit};
 
 pub(crate) const MAIN: &str = "main";
 pub(crate) const KIND: &str = "list";
@@ -26,74 +36,128 @@ const FAULTS: Duration = Duration::from_secs(25);
 
 /// State that all processes of a run share. It outlives their crashes.
 pub(crate) struct Shared {
+    /// Number of the hosts at the beginning.
     pub(crate) hosts: u64,
+    /// Number of the machine that is no host.
+    pub(crate) client: Cell<u64>,
+    /// First policy of the main log.
+    pub(crate) policy: Policy,
+    /// Commands have less than two to the power of this many bytes.
+    pub(crate) size_bits: u64,
+    pub(crate) dice: Rc<Dice>,
     pub(crate) book: Rc<Book>,
-    pub(crate) side_logs: SideLogs,
+    pub(crate) tenants: Tenants,
+    pub(crate) bank: Option<Rc<Bank>>,
+    pub(crate) archives: Option<Rc<Archives>>,
+    pub(crate) fences: Fences,
     /// Time until which operators give orders.
     pub(crate) orders_until: Cell<Duration>,
     /// Each operator holds a clone during its orders.
     pub(crate) busy: Rc<()>,
-    pub(crate) running: RefCell<Vec<Weak<Cluster>>>,
-    size_bits: u64,
-    fences: Fences,
+    /// `true` once an operator has drained a host that runs, or has chosen a single copy. A host that
+    /// is cut off may then take writes for a log that was replaced.
+    pub(crate) is_careless: Cell<bool>,
+    pub(crate) disaster: RefCell<Option<Rc<Disaster>>>,
+    running: RefCell<Vec<Weak<Cluster>>>,
+    led_tasks: LedTasks,
     stopping: Rc<Stopping>,
-    archives: Option<Rc<Archives>>,
-    policy: Policy,
     timeouts: SessionConfig,
-    dice: Rc<Dice>,
+    has_leases: bool,
+    /// `None` for the default, which no fault outlasts.
+    replace_after: Option<Duration>,
+}
+
+pub(crate) fn machines(config: ClusterConfig) -> ClusterConfig {
+    config
+        .machine(KIND, List::default)
+        .machine("fragile", Fragile::default)
+        .machine_on_disk::<Sqlite>("sqlite")
 }
 
 impl Shared {
     fn draw(dice: Rc<Dice>, has_archive: bool) -> Self {
         let mut timeouts = SessionConfig::default();
         // In half of the runs, short faults already let deadlines pass or sessions expire.
-        if dice.below(2) == 0 {
+        if dice.one_in(2) {
             let (deadline, ttl) = [(3, 6), (40, 2)][dice.below(2) as usize];
             timeouts.deadline = SECOND * deadline;
             timeouts.patience = SECOND / 2;
             timeouts.ttl = SECOND * ttl;
         }
         Self {
-            hosts: [3, 3, 3, 4, 4, 7][dice.below(6) as usize],
+            hosts: [3, 3, 3, 4, 4, 4, 5, 7][dice.below(8) as usize],
+            client: Cell::default(),
+            policy: dice.policy(),
             size_bits: [8, 11, 16][dice.below(3) as usize],
-            running: RefCell::default(),
-            book: Rc::default(),
-            side_logs: SideLogs::default(),
+            book: Book::new(Rc::default()),
+            tenants: Tenants::default(),
+            bank: (dice.has(Subject::Sqlite) && dice.one_in(2)).then(|| Bank::new(&dice)),
+            archives: has_archive.then(|| Archives::draw(&dice).into()),
+            fences: Fences::default(),
             orders_until: Cell::default(),
             busy: Rc::default(),
-            fences: Fences::default(),
+            is_careless: Cell::default(),
+            disaster: RefCell::default(),
+            running: RefCell::default(),
+            led_tasks: LedTasks::default(),
             stopping: Stopping::new(Rc::clone(&dice)),
-            policy: draw_policy(&dice),
-            archives: has_archive.then(|| Archives::draw(&dice).into()),
             timeouts,
+            has_leases: dice.one_in(2),
+            replace_after: dice.one_in(3).then_some(SECOND * 4),
             dice,
         }
     }
 
-    async fn host(self: &Rc<Self>, host: SimulatedHost) -> Outcome {
-        let cluster = host
-            .start(|mut config| {
-                if let Some(archives) = &self.archives {
-                    config = config.archive(archives.for_uploads.clone());
-                }
-                config = config.machine(KIND, List::default).timeouts(self.timeouts);
-                config.machine("fragile", Fragile::default)
-            })
-            .await?;
-        let spec = LogSpec::new(self.policy);
-        let client = loop {
-            match cluster.create::<List>(MAIN, spec.clone()).await {
-                Err(error) if error.is_retryable() => {}
-                created => break created?,
-            }
-        };
-        let callers = Callers {
-            name: format!("host-{}", host.id()),
+    pub(crate) fn running(&self) -> Vec<Weak<Cluster>> {
+        self.running.borrow().clone()
+    }
+
+    pub(crate) fn start_hosts(self: &Rc<Self>, world: &mut Simulation, count: u64) {
+        let this = Rc::clone(self);
+        world.start(count, async move |host| this.host(host).await);
+    }
+
+    fn configure(&self, mut config: ClusterConfig) -> ClusterConfig {
+        if let Some(archives) = &self.archives {
+            config = config.archive(archives.for_uploads.clone());
+        }
+        if self.has_leases {
+            config = config.leases(1000);
+        }
+        if let Some(time) = self.replace_after {
+            config = config.replace_after(time);
+        }
+        machines(config).timeouts(self.timeouts)
+    }
+
+    fn callers(&self, name: &str, client: Client<List>) -> Callers {
+        Callers {
+            name: name.to_owned(),
             client,
             book: Rc::clone(&self.book),
             size_bits: self.size_bits,
             dice: Rc::clone(&self.dice),
+        }
+    }
+
+    async fn host(self: &Rc<Self>, host: SimulatedHost) -> Outcome {
+        let cluster = host.start(|config| self.configure(config)).await?;
+        let disaster = self.disaster.borrow().clone();
+        if let Some(disaster) = disaster {
+            return disaster.on_host(&cluster, self).await;
+        }
+        let client = loop {
+            match cluster
+                .create::<List>(MAIN, LogSpec::new(self.policy))
+                .await
+            {
+                Ok(client) => break client,
+                Err(error) if error.may_have_applied() => {}
+                Err(error) => check_kind(error.kind(), &error),
+            }
+            sleep(SECOND / 10).await;
         };
+        let name = format!("host-{}", host.id());
         let operator = Operator {
             cluster: cluster.clone(),
             backup: host.dir().join("backup"),
@@ -101,49 +165,103 @@ impl Shared {
             dice: Rc::clone(&self.dice),
         };
         let mut tasks = JoinSet::new();
-        tasks.spawn_local(callers.run());
-        tasks.spawn_local(operator.run());
-        tasks.spawn_local(Rc::clone(&self.stopping).on_host(cluster.clone()));
+        tasks.spawn_local(pausable(self.callers(&name, client).run()));
+        tasks.spawn_local(pausable(operator.run()));
+        tasks.spawn_local(pausable(Rc::clone(&self.stopping).on_host(cluster.clone())));
         if let Some(archives) = self.archives.clone() {
-            tasks.spawn_local(archives.watch(cluster.clone()));
+            tasks.spawn_local(pausable(archives.watch(cluster.clone())));
+        }
+        if let Some(bank) = self.bank.clone() {
+            tasks.spawn_local(pausable(bank.on_host(cluster.clone())));
         }
         let cluster = Rc::new(cluster);
         self.running.borrow_mut().push(Rc::downgrade(&cluster));
-        self.fences.follow(&cluster).await
+        let visits = async {
+            let look_up = async |name: &str| cluster.log(name).await.map_err(|error| error.kind());
+            visit(self, &name, look_up).await;
+            Ok(())
+        };
+        let led = self.led_tasks.on_host(&cluster);
+        tokio::try_join!(self.fences.follow(&cluster), led, visits).map(drop)
     }
 
     async fn client(&self, mut config: ClientConfig) -> Outcome {
+        if self.disaster.borrow().is_some() {
+            return Ok(());
+        }
         config.timeouts = self.timeouts;
         let cluster = ClusterClient::connect_with(config).await?;
-        let callers = Callers {
-            name: "the client".to_owned(),
-            client: cluster.log::<List>(MAIN).await?,
-            book: Rc::clone(&self.book),
-            size_bits: self.size_bits,
-            dice: Rc::clone(&self.dice),
-        };
-        callers.run().await;
+        let callers = self.callers("the client", cluster.log(MAIN).await?);
+        let look_up = async |name: &str| cluster.log(name).await.map_err(|error| error.kind());
+        tokio::join!(callers.run(), visit(self, "the client", look_up));
         Ok(())
     }
 }
 
 pub(crate) fn run(world: &mut Simulation, has_archive: bool) {
     let shared = Rc::new(Shared::draw(Dice::new(world.random(u64::MAX)), has_archive));
-    let [of_hosts, of_client, of_check] = [(); 3].map(|()| Rc::clone(&shared));
-    world.start(shared.hosts, async move |host| of_hosts.host(host).await);
-    world.client(async move |config| of_client.client(config).await);
+    match world.random(8) {
+        0 => world.use_usual_sizes(),
+        1 => {}
+        _ => world.draw_limits(),
+    }
+    // Small commands would not fill a journal.
+    let fills_disks = shared.size_bits == 16 && world.random(2) == 0;
+    HAS_FULL_DISKS.set(fills_disks);
+    LEAVING.set(None);
+    if fills_disks {
+        world.allow_full_disks();
+    }
+    shared.start_hosts(world, shared.hosts);
+    let of_client = Rc::clone(&shared);
+    let client = world.client(async move |config| of_client.client(config).await);
+    shared.client.set(client);
 
+    run_faults(world, &shared);
+    let ending = world.random(6);
+    match ending {
+        0 | 1 => {
+            afterwards::check_goals(world, &shared);
+            afterwards::check_failover(world, &shared);
+        }
+        2 => afterwards::exchange_host(world, &shared),
+        _ => {}
+    }
+    check_end(world, &shared);
+    match &shared.archives {
+        _ if ending == 3 => shared.stopping.run(world, shared.hosts),
+        Some(archives) if ending > 3 => disaster::run(world, &shared, archives),
+        _ => {}
+    }
+}
+
+fn run_faults(world: &mut Simulation, shared: &Rc<Shared>) {
     shared.orders_until.set(world.elapsed() + FAULTS);
     if let Some(archives) = &shared.archives {
         archives.store.fail_until(world.elapsed() + FAULTS);
     }
-    world.random_faults(FAULTS);
+    world.strike_for(FAULTS);
     shared.dice.is_calm.set(true);
     world.wait_until("all orders have ended", || {
         Rc::strong_count(&shared.busy) == 1
     });
+    // An order whose outcome was unknown may come late.
+    for _ in 0..2 {
+        world.on(1, async |cluster| {
+            while undo_impossible_goals(&cluster).await.is_err() {
+                sleep(SECOND).await;
+            }
+            Ok(())
+        });
+        if shared.is_careless.get() {
+            world.wait(SECOND * 3);
+        }
+    }
     world.settle();
+}
 
+/// Checks all that clients were told against the last states.
+fn check_end(world: &mut Simulation, shared: &Rc<Shared>) {
     // The other copies would otherwise hide that one has lost what it had confirmed.
     let repairs = world.repairs();
     assert!(
@@ -156,32 +274,35 @@ pub(crate) fn run(world: &mut Simulation, has_archive: bool) {
     book.is_closed.set(true);
     // A command that was cancelled may still be on its way.
     world.wait(SECOND);
-    let floor = book.latest();
+    let of_check = Rc::clone(shared);
     let state = world.on(1, async move |cluster| {
-        of_check.side_logs.check(&cluster).await?;
-        Ok(cluster
-            .log::<List>(MAIN)
-            .await?
-            .state(ReadLevel::Linearizable)
-            .await?)
+        of_check.tenants.check(&cluster).await?;
+        if let Some(bank) = &of_check.bank {
+            bank.check_with_backup(&cluster, &root().join("bank"))
+                .await?;
+        }
+        Ok(of_check.book.read_state(&cluster.log(MAIN).await?).await?)
     });
-    let last = Applied {
-        position: state.position,
-        reply: state.reply.last(),
-    };
-    book.see_since(floor, &last, "the last state");
-    catch_up(world, book, last.reply.length);
-    book.check_state(&state.reply);
+    catch_up(world, book, state.items.len());
     world.wait_until("one host has the highest fence", || {
         shared.fences.has_one_leader()
     });
-    if let Some(archives) = shared.archives.clone() {
-        world.on(1, async move |cluster| {
-            archives.check(&cluster, &state.reply).await
-        });
+    let deadline = world.elapsed() + SECOND * 10;
+    while !shared
+        .led_tasks
+        .follow_leaders(&world.health(1).expect("it runs"))
+    {
+        assert!(
+            world.elapsed() < deadline,
+            "each log has one task, on its leader"
+        );
+        world.wait(SECOND / 10);
     }
-    if world.random(5) == 0 {
-        shared.stopping.run(world, shared.hosts);
+    if let Some(archives) = shared.archives.clone() {
+        let book = Rc::clone(book);
+        world.on(1, async move |cluster| {
+            archives.check(&cluster, &state, &book).await
+        });
     }
 }
 

@@ -13,8 +13,7 @@ use quorate::{Cluster, LogSpec, decode_command};
 use quorate_runtime_sim::fragile::{Bug, Fragile, hits, set_bugs};
 use tokio::time::sleep;
 
-use crate::clients::Dice;
-use crate::operator::draw_policy;
+use crate::dice::Dice;
 
 const LOG: &str = "fragile";
 const SECOND: Duration = Duration::from_secs(1);
@@ -112,8 +111,7 @@ impl Stopping {
     }
 
     pub(crate) fn run(&self, world: &mut Simulation, hosts: u64) {
-        self.spec
-            .replace(Some(LogSpec::new(draw_policy(&self.dice))));
+        self.spec.replace(Some(LogSpec::new(self.dice.policy())));
         let count = 1 + world.random(40) as usize;
         world.wait_until("the further log takes writes", || {
             self.acknowledged.borrow().len() >= count

@@ -15,7 +15,17 @@ use quorate::archive::object_store::{
 };
 use quorate::core::Rng;
 use quorate::simulation::elapsed;
+use quorate::simulation::internals::begin_phase;
 use tokio::time::sleep;
+
+/// The uploads at which drawn faults aim, each with a part of its paths.
+pub const UPLOADS: [(&str, &str); 5] = [
+    ("_base", "upload of a base"),
+    ("_part", "upload of a part"),
+    ("_piece-", "upload of a piece"),
+    ("pack", "upload of a pack"),
+    ("logs-", "upload of the list of logs"),
+];
 
 #[derive(Clone, Debug)]
 pub struct FaultyStore {
@@ -139,6 +149,10 @@ impl ObjectStore for FaultyStore {
         options: PutOptions,
     ) -> Result<PutResult> {
         self.faults().puts += 1;
+        let mut uploads = UPLOADS.iter();
+        if let Some((_, phase)) = uploads.find(|(part, _)| path.as_ref().contains(part)) {
+            begin_phase(phase);
+        }
         let refused = self.faults().refused_puts;
         if refused.is_some_and(|part| path.as_ref().contains(part)) {
             return self.request(async { Err(failure("denied")) }).await;

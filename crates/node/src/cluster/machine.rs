@@ -255,7 +255,10 @@ macro_rules! erase {
             }
 
             fn digest(&self) -> u64 {
-                self.slowly(|| self.inner.digest())
+                let digest = self.slowly(|| self.inner.digest());
+                #[cfg(feature = "simulation")]
+                crate::runtime::simulated::note_state(self, &self.factory.log.name, self.last_command);
+                digest
             }
 
             fn snapshot(&self) -> AnySnapshot {
@@ -297,6 +300,7 @@ erase! {
     fn version_in_use(&self) -> u16;
     fn wakeup(&self) -> Option<Timestamp>;
     fn digest_version(&self) -> Option<u16>;
+    fn state_as_cbor(&self) -> Option<Vec<u8>>;
     mut:
     fn release_state(&mut self) -> bool;
 }
@@ -319,7 +323,7 @@ impl AnySnapshot {
         }
         let prepared = self.prepare();
         let chunks =
-            prepared.map(|()| std::iter::from_fn(|| self.next_chunk(PIECE_BYTES)).collect());
+            prepared.map(|()| std::iter::from_fn(|| self.next_chunk(PIECE_BYTES.get())).collect());
         Self {
             source: Box::new(Buffered(chunks)),
             folder: None,

@@ -24,6 +24,7 @@ use crate::runtime::BoxFuture;
 use crate::runtime::background::enqueue;
 use crate::runtime::blocking;
 use crate::runtime::clock::unix_time;
+use crate::runtime::knob::Knob;
 use crate::runtime::tasks::{boxed, spawn_blocking_in};
 use crate::runtime::threads::before_turn;
 use crate::{Host, HostError, Node, StartError, StopReason};
@@ -40,7 +41,7 @@ const COPY_GAP: Duration = Duration::from_micros(250);
 /// Number of short turns that fit into that time. They copy the catalog, and so grow with it, too.
 const SHORT_TURNS: u32 = 50;
 /// Number of questions that wait for the driver. Further callers wait for them.
-const QUESTIONS_MAX: usize = 64;
+const QUESTIONS_MAX: Knob = Knob::new("questions to the keeper", 64, 1);
 /// First byte of a message between programs. No message between keepers begins with it.
 const FOR_PROGRAM: u8 = 127;
 /// Folder for the copies that must not serve.
@@ -153,7 +154,7 @@ impl<P: Program> Driver<P> {
         let (stored, run) = (stored.await?, crate::runtime::system::random());
         let placement =
             (stored.as_ref()).map(|(history, it)| (*history, Arc::clone(P::placement(it))));
-        let (asker, questions) = mpsc::channel(QUESTIONS_MAX);
+        let (asker, questions) = mpsc::channel(QUESTIONS_MAX.get());
         Ok(Self {
             program,
             id: settings.id,

@@ -17,7 +17,7 @@ use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use quorate_core::Position;
 use serde::de::DeserializeOwned;
@@ -104,11 +104,10 @@ fn list(folder: &Path) -> io::Result<Vec<Listed>> {
                 prefixes.push(name + "/");
                 continue;
             }
-            let changed = metadata.modified()?.duration_since(UNIX_EPOCH);
             files.push(Listed {
                 name,
                 bytes: metadata.len(),
-                changed: changed.unwrap_or_default(),
+                changed: files::changed_at(&metadata)?,
             });
         }
     }

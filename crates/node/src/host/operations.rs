@@ -32,6 +32,7 @@ use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::blocking;
 use crate::runtime::files;
 use crate::runtime::headroom::{States, WithHeadroom};
+use crate::runtime::knob::Knob;
 use crate::runtime::lane_limits::transport_config;
 use crate::runtime::lock;
 use crate::runtime::memory::Gauge;
@@ -43,7 +44,7 @@ use crate::runtime::threads::block_for;
 pub(super) type Records = Vec<(quorate_core::Mark, bytes::Bytes)>;
 
 /// Number of logs that recover at once, each on a thread.
-const OPENINGS_MAX: usize = 4;
+const OPENINGS_MAX: Knob = Knob::new("logs that recover at once", 4, 1);
 
 pub(super) struct State {
     pub(super) config: Mutex<NodeConfig>,
@@ -92,7 +93,7 @@ impl State {
                 sync_delay: config.sync_delay,
                 calls: RwLock::default(),
                 head: tokio::sync::Mutex::default(),
-                openings: Semaphore::new(OPENINGS_MAX),
+                openings: Semaphore::new(OPENINGS_MAX.get()),
             })
         })
     }

@@ -18,6 +18,7 @@ use quorate_core::RequestError;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
+use crate::runtime::knob::Knob;
 use crate::runtime::lock;
 
 /// Delay of a timer from which on the host is late.
@@ -26,7 +27,7 @@ const LATE: Duration = Duration::from_millis(30);
 const WAIT: Duration = Duration::from_millis(600);
 /// Number of calls that are admitted however late the host is. Fewer would shrink the batches, and
 /// so make each call dearer.
-const LIMIT_MIN: u32 = 2048;
+const LIMIT_MIN: Knob = Knob::new("calls of a late host", 2048, 1);
 const UNLIMITED: u32 = u32::MAX;
 /// Time between the calls to a log from which on those may fill twice the limit.
 const QUIET: Duration = Duration::from_secs(1);
@@ -168,7 +169,8 @@ impl CallLimit {
     pub(crate) fn on_tick(&self, delay: Duration) {
         // A timer overtakes the tasks in that queue.
         let waiting = Handle::current().metrics().global_queue_depth();
-        let is_late = delay >= LATE || waiting >= LIMIT_MIN as usize;
+        let is_late = delay >= LATE || waiting >= LIMIT_MIN.usual;
+        let limit_min = LIMIT_MIN.get() as u32;
         let (now, mut recent) = (Instant::now(), lock(&self.recent));
         let passed = now.duration_since(recent.last_tick.replace(now).unwrap_or(now));
         let mut has_refused = false;
@@ -182,7 +184,7 @@ impl CallLimit {
         let was_late = std::mem::replace(&mut recent.was_late, is_late);
         let was_limited = Some(now) < recent.limited_until;
         // Slow disks alone bring the limit down to its minimum, and must not keep it in force.
-        let is_above_min = |gate: &Gate| gate.limit.load(Relaxed) > LIMIT_MIN;
+        let is_above_min = |gate: &Gate| gate.limit.load(Relaxed) > limit_min;
         let is_busy = has_refused && self.gates.iter().any(is_above_min);
         // One late tick may be a pause of the machine, which fewer calls would not shorten.
         if (is_late && was_late) || (was_limited && (is_late || is_busy)) {
@@ -191,12 +193,12 @@ impl CallLimit {
         let is_limited = Some(now) < recent.limited_until;
         for (stage, gate) in self.gates.iter().enumerate() {
             #[expect(clippy::cast_sign_loss, reason = "it is a mean of counts")]
-            let limit = (recent.ended[stage].within_wait as u32).max(LIMIT_MIN);
+            let limit = (recent.ended[stage].within_wait as u32).max(limit_min);
             // The more are refused, the less a further attempt is worth. A caller whose deadline
             // comes before the end of its pause gives up at once. A short stall must not cause that,
             // so the measure is what the host usually does.
             let usual = recent.ended[stage].within_calm * WAIT.div_duration_f64(CALM);
-            let excess = recent.refused[stage].within_wait / usual.max(LIMIT_MIN.into());
+            let excess = recent.refused[stage].within_wait / usual.max(limit_min.into());
             let pause = PAUSE_AT_PAR.mul_f64(excess).clamp(PAUSE_MIN, PAUSE_MAX);
             gate.pause.store(pause.as_millis() as u32, Relaxed);
             let limit = if is_limited { limit } else { UNLIMITED };
@@ -241,8 +243,8 @@ mod tests {
         assert_eq!(open.len(), 100_000);
         limit.on_tick(LATE);
         drop(open);
-        assert_eq!(admitted(Stage::Sending), LIMIT_MIN);
-        assert_eq!(admitted(Stage::Serving), 2 * LIMIT_MIN);
+        assert_eq!(admitted(Stage::Sending), LIMIT_MIN.usual as u32);
+        assert_eq!(admitted(Stage::Serving), 2 * LIMIT_MIN.usual as u32);
         limit.on_tick(Duration::ZERO);
         assert!(limit.is_refusing());
         let _open = flood(&limit, Stage::Serving, &log);

@@ -1,7 +1,5 @@
 //! The way of frames between the shared connections and each log. [`LogPeers`] makes the decisions.
 
-use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
@@ -26,18 +24,20 @@ use crate::log::peer_inbox::Inbox;
 use crate::runtime::BoxFuture;
 use crate::runtime::clock::Clocks;
 use crate::runtime::gather::Gather;
+use crate::runtime::knob::Knob;
 use crate::runtime::lock;
 use crate::runtime::memory::{Part, Share};
+use crate::runtime::system::RepeatableMap;
 use crate::runtime::tasks::{spawn, spawn_blocking};
 use crate::runtime::threads::before_turn;
 
 /// Number of logs whose admissions may wait for the disk at once, each on a thread.
-const DECISIONS_MAX: usize = 4;
+const DECISIONS_MAX: Knob = Knob::new("decisions at once", 4, 1);
 /// Shortest time between the ticks of any two admissions. Each needs a thread, and thousands may wait for their founders.
 const TICK_GAP: Duration = Duration::from_millis(4);
 
 /// Number of logs whose reminders leave together. Those of thousands would fill the lane.
-const REMINDERS_MAX: usize = 128;
+const REMINDERS_MAX: Knob = Knob::new("reminders at once", 128, 1);
 /// Size below which a message with entries is copied, in bytes. It is a slice of a read buffer of
 /// twice that size, which a quiet log would keep alive long after its busy neighbours.
 const COPIED_BYTES: usize = 32 << 10;
@@ -47,7 +47,7 @@ pub(super) const FOR_HOST: u8 = 128;
 
 /// Receiver of all frames on the shared connections.
 pub(crate) struct Router {
-    routes: RwLock<HashMap<LogName, Arc<Route>, BuildHasherDefault<DefaultHasher>>>,
+    routes: RwLock<RepeatableMap<LogName, Arc<Route>>>,
     /// Queue of the frames for the host itself, once somebody reads them.
     pub(super) mailbox: OnceLock<mpsc::Sender<(NodeId, Bytes)>>,
     pub(crate) dropped: AtomicU64,
@@ -91,7 +91,7 @@ impl Router {
             dropped: AtomicU64::new(0),
             calls: Arc::default(),
             gather: Gather::default(),
-            decisions: Semaphore::new(DECISIONS_MAX),
+            decisions: Semaphore::new(DECISIONS_MAX.get()),
             last_tick: Mutex::new(Instant::now()),
         })
     }
@@ -156,7 +156,7 @@ impl Router {
         loop {
             let now = self.clocks.now();
             sleep(LogPeers::<()>::next_reminder(now).since(now)).await;
-            for some in self.all_routes().chunks(REMINDERS_MAX) {
+            for some in self.all_routes().chunks(REMINDERS_MAX.get()) {
                 for route in some {
                     route.queue_greetings(transport);
                 }

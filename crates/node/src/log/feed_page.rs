@@ -6,10 +6,11 @@ use quorate_core::{
 use quorate_journal::{SnapshotError, SnapshotStore};
 
 use crate::runtime::any_disk::AnyDisk;
+use crate::runtime::knob::Knob;
 use crate::runtime::tasks::spawn_blocking;
 
 /// Bytes of the log that the reader of a feed gets at once.
-const PAGE_BYTES: u64 = 256 << 10;
+const PAGE_BYTES: Knob = Knob::new("page of a feed", 256 << 10, 64);
 
 /// Place of the commands that a reader has asked for.
 pub(crate) enum FeedPage {
@@ -25,7 +26,7 @@ impl FeedPage {
         store: &SnapshotStore<AnyDisk>,
         from: Position,
     ) -> Self {
-        if let Some(found) = replica.applied_commands(from, PAGE_BYTES) {
+        if let Some(found) = replica.applied_commands(from, PAGE_BYTES.bytes()) {
             return Self::Log(found);
         }
         let stored = replica.stored_commands(from);

@@ -13,6 +13,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use crate::runtime::clock::unix_time;
+use crate::runtime::knob::Knob;
 use crate::runtime::lock;
 
 /// Time for which a full window may stand still while some of its places are not in use.
@@ -219,7 +220,7 @@ impl Table {
         if let Some(numbers) = &mut self.current
             && numbers.window.available_permits() == 0
         {
-            let is_busy = numbers.under_way == SessionLimits::default().replies;
+            let is_busy = numbers.under_way == window_size();
             let limit = if is_busy { BUSY_STALL_MAX } else { STALL_MAX };
             if numbers
                 .full_since
@@ -234,7 +235,12 @@ impl Table {
 }
 
 fn new_window() -> Arc<Semaphore> {
-    Semaphore::new(SessionLimits::default().replies).into()
+    Semaphore::new(window_size()).into()
+}
+
+/// Returns the number of the commands of a session that may be under way.
+fn window_size() -> usize {
+    Knob::new("window of a session", SessionLimits::default().replies, 1).get()
 }
 
 impl Numbers {

@@ -22,21 +22,22 @@ use crate::log::snapshot_loading::load;
 use crate::log::snapshot_pace::Pace;
 use crate::runtime::BoxFuture;
 use crate::runtime::any_disk::AnyDisk;
+use crate::runtime::knob::Knob;
 use crate::runtime::on_demand::{OnDemand, Work};
 use crate::runtime::threads::{before_disk, block_for, wait_for};
 
 /// Bytes in the queue above which no more tasks are accepted.
-const TASK_BYTES_MAX: usize = 64 << 20;
+const TASK_BYTES_MAX: Knob = Knob::new("queued bytes of snapshots", 64 << 20, 4 << 10);
 /// Memory counted for each task besides its data, in bytes.
 const OVERHEAD: usize = 256;
 /// Maximum number of queued reads for other members.
-const READS_MAX: usize = 64;
+const READS_MAX: Knob = Knob::new("queued reads of snapshots", 64, 4);
 /// Delay before a snapshot that could not be opened is opened again.
 const LOAD_RETRY: Duration = Duration::from_millis(100);
 /// Time without a task after which the thread ends, until the next one.
 const LINGER: Duration = Duration::from_secs(1);
 /// Chunk size for reading the state, in bytes.
-const CHUNK_BYTES: usize = 256 << 10;
+const CHUNK_BYTES: Knob = Knob::new("chunk of a stored snapshot", 256 << 10, 64);
 
 /// Handle to the snapshot thread.
 pub(crate) struct SnapshotThread<P> {
@@ -147,9 +148,9 @@ impl<P: SnapshotSource> SnapshotThread<P> {
         let has_room = match &task {
             SnapshotTask::Load { .. } | SnapshotTask::Entries(EntryTask::Read { .. }) => true,
             SnapshotTask::Read { .. } | SnapshotTask::Entries(_) => {
-                backlog.reads.load(Ordering::Relaxed) < READS_MAX
+                backlog.reads.load(Ordering::Relaxed) < READS_MAX.get()
             }
-            _ => backlog.bytes.load(Ordering::Relaxed) < TASK_BYTES_MAX,
+            _ => backlog.bytes.load(Ordering::Relaxed) < TASK_BYTES_MAX.get(),
         };
         if has_room {
             backlog.add(Weight::of(&task));
@@ -246,7 +247,7 @@ impl<S: StateMachine> SnapshotWork<S> {
             while let Some(read) = self.held.take_due(Instant::now()) {
                 self.execute(read).await;
             }
-            let outcome = self.worker.write_on(CHUNK_BYTES, &mut self.io);
+            let outcome = self.worker.write_on(CHUNK_BYTES.get(), &mut self.io);
             self.report(outcome).await;
         }
         false

@@ -22,10 +22,11 @@ use super::{ClientConfig, ClientError};
 use crate::log::pending::PendingRequests;
 use crate::log::retries::{NO_ANSWER, lock};
 use crate::runtime::background::{enqueue, spawn_steady};
+use crate::runtime::knob::Knob;
 use crate::runtime::tasks::boxed;
 
 /// Number of requests that wait for the socket. Further callers wait for them.
-const QUEUED_MAX: usize = 256;
+const QUEUED_MAX: Knob = Knob::new("queued requests of a client", 256, 1);
 /// Time without a byte after which calls begin elsewhere. A member sends a keepalive every second.
 const HEARD_WITHIN: Duration = Duration::from_millis(1500);
 /// The same from the start of an attempt to connect.
@@ -322,7 +323,7 @@ fn describe(error: &io::Error) -> String {
 
 impl Connection {
     fn new((reader, writer): (ChannelReader, ChannelWriter), contact: Arc<Contact>) -> Self {
-        let (requests, queue) = mpsc::channel::<(Ticket, Request)>(QUEUED_MAX);
+        let (requests, queue) = mpsc::channel::<(Ticket, Request)>(QUEUED_MAX.get());
         let pending = Arc::new(Mutex::new(Pending {
             answers: PendingRequests::new(),
             ended: None,

@@ -9,10 +9,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::log::retries::{NO_ANSWER, lock};
+use crate::runtime::knob::Knob;
 use crate::runtime::tasks::{spawn, spawn_blocking};
 
 /// Size of a piece, in bytes.
-pub(crate) const PIECE_BYTES: usize = 1 << 20;
+pub(crate) const PIECE_BYTES: Knob = Knob::new("piece of an export", 1 << 20, 128);
 /// Time without a request after which the client counts as gone.
 const IDLE_MAX: Duration = Duration::from_secs(20);
 
@@ -45,12 +46,14 @@ impl Iterator for Pieces {
 
     fn next(&mut self) -> Option<Bytes> {
         let mut piece = Vec::new();
-        while piece.len() < PIECE_BYTES
+        while piece.len() < PIECE_BYTES.get()
             && let Some(chunk) = &mut self.chunk
         {
-            piece.extend_from_slice(&chunk.split_to(chunk.len().min(PIECE_BYTES - piece.len())));
+            piece.extend_from_slice(
+                &chunk.split_to(chunk.len().min(PIECE_BYTES.get() - piece.len())),
+            );
             if chunk.is_empty() {
-                self.chunk = self.snapshot.next_chunk(PIECE_BYTES / 4);
+                self.chunk = self.snapshot.next_chunk(PIECE_BYTES.get() / 4);
                 if let Some(next) = self.chunk.as_ref().filter(|_| self.has_lengths) {
                     piece.extend((next.len() as u64).to_le_bytes());
                 }
@@ -198,7 +201,7 @@ fn chunks_of_any_size_come_back_from_their_pieces() {
             self.0.next()
         }
     }
-    let sizes = [1, PIECE_BYTES - 17, 2, 2 * PIECE_BYTES + 5, 3];
+    let sizes = [1, PIECE_BYTES.get() - 17, 2, 2 * PIECE_BYTES.get() + 5, 3];
     let chunks = Vec::from(sizes.map(|size| Bytes::from(vec![size as u8; size])));
     let read = |has_lengths| {
         let pieces = Pieces::new(Box::new(Chunks(chunks.clone().into_iter())), has_lengths);

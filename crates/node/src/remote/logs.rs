@@ -1,6 +1,5 @@
 //! The clients that a process has of the logs of a cluster. Those of one log share their session.
 
-use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::time::Instant;
@@ -11,12 +10,13 @@ use super::member::Member;
 use super::messages::{Found, Target};
 use super::route::{Route, STOPS_MAX};
 use crate::log::retries::lock;
+use crate::runtime::system::RepeatableMap;
 
 /// Clients of all logs.
 pub(crate) struct Logs {
     pub(crate) hosts: Arc<Hosts>,
     /// Each log, with the time at which it was last asked for.
-    shared: Mutex<HashMap<Target, (Arc<Members>, Instant)>>,
+    shared: Mutex<RepeatableMap<Target, (Arc<Members>, Instant)>>,
 }
 
 impl Logs {

@@ -23,10 +23,11 @@ use super::machine::{ClusterMachine, Codec};
 use super::messages::{ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, Request, split, write_head};
 use super::view_threads::ViewThreads;
 use crate::Node;
+use crate::runtime::knob::Knob;
 use crate::runtime::tasks::boxed;
 
 /// Largest number of unanswered requests on a connection. Beyond it, the connection is not read.
-const PENDING_MAX: usize = 1024;
+const PENDING_MAX: Knob = Knob::new("unanswered requests", 1024, 8);
 /// Largest number of further requests on a connection that only wait for a log to change.
 const WAITING_MAX: usize = 16 << 10;
 /// Memory for the requests and answers of all connections, in bytes.
@@ -219,11 +220,13 @@ struct Outgoing {
 impl Connection {
     async fn serve(self: Arc<Self>, stream: IncomingCall) -> io::Result<()> {
         let (reader, writer) = timeout(HELLO_MAX, self.open(stream)).await??;
-        let (answers, queue) = mpsc::channel::<Outgoing>(PENDING_MAX);
+        let (answers, queue) = mpsc::channel::<Outgoing>(PENDING_MAX.get());
         let sending = writer.send_parts(queue, |answer, head| {
             write_head(answer.id, &answer.head, head);
             (head, std::slice::from_ref(&answer.body))
         });
+        #[cfg(feature = "simulation")]
+        let sending = crate::runtime::simulated::pausable(sending);
         tokio::select! {
             biased;
             ended = sending => ended,

@@ -16,9 +16,10 @@ use super::view_threads::ViewThreads;
 use crate::Node;
 use crate::log::retries::{NO_ANSWER, lock};
 use crate::runtime::background::in_task;
+use crate::runtime::knob::Knob;
 
 /// Largest number of views of one copy. Each keeps an old state alive.
-const VIEWS_MAX: usize = 8;
+const VIEWS_MAX: Knob = Knob::new("views of a copy", 8, 1);
 /// Time for which a query has run if others should go on waiting behind it. A shorter one is not
 /// what they wait for, and a longer one may never end.
 const SLOW_QUERY: Range<Duration> = Duration::from_millis(100)..Duration::from_secs(5);
@@ -59,7 +60,7 @@ enum Visit<S> {
 impl Queries {
     pub(super) fn new(of_host: &ViewThreads) -> Arc<Self> {
         Arc::new(Self {
-            turns: Semaphore::new(VIEWS_MAX).into(),
+            turns: Semaphore::new(VIEWS_MAX.get()).into(),
             threads: of_host.for_another_copy(),
             running: Mutex::default(),
         })

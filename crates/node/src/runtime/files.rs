@@ -5,10 +5,12 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_journal::{Disk, DiskFile, FileDisk, JournalError};
 
 use super::any_disk::{AnyDisk, AnyFile};
+use super::threads::is_simulated;
 #[cfg(feature = "simulation")]
 use crate::runtime::simulated::Directory;
 
@@ -66,6 +68,13 @@ pub(crate) fn remove_directory(dir: &Path) -> io::Result<()> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         outcome => outcome,
     }
+}
+
+/// Returns the time of the last change of a real file, since 1970. In a simulation that is zero,
+/// because it would differ between two runs of a seed.
+pub(crate) fn changed_at(metadata: &fs::Metadata) -> io::Result<Duration> {
+    let since = metadata.modified()?.duration_since(UNIX_EPOCH).ok();
+    Ok(since.filter(|_| !is_simulated()).unwrap_or_default())
 }
 
 pub(crate) fn exists(path: &Path) -> bool {

@@ -1,6 +1,7 @@
 //! Means of the process that logs and hosts use: clocks, threads, disks, links and memory.
 //!
-//! A simulation replaces what lies below `clock`, `system`, `files`, `threads` and `tasks`.
+//! A simulation replaces what lies below `clock`, `system`, `files`, `threads` and `tasks`, and
+//! may lower each `knob`.
 
 pub(crate) mod any_disk;
 pub(crate) mod background;
@@ -11,6 +12,7 @@ pub(crate) mod files;
 pub(crate) mod gather;
 pub(crate) mod headroom;
 pub(crate) mod heartbeats;
+pub(crate) mod knob;
 pub(crate) mod lane_limits;
 pub(crate) mod links;
 pub(crate) mod memory;

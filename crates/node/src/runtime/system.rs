@@ -1,7 +1,8 @@
 //! Facts about the host that each operating system tells in its own way.
 #![allow(clippy::disallowed_methods, reason = "this is the seam")]
 
-use std::hash::{BuildHasher, RandomState};
+use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -10,6 +11,10 @@ use quorate_host::Environment;
 use crate::runtime::clock::unix_time;
 #[cfg(feature = "simulation")]
 use crate::runtime::simulated::Process;
+
+/// Hash map that drops its values in the same order in each run. Destructors wake tasks, so a seed
+/// would not repeat otherwise. Its keys must not be chosen by clients.
+pub(crate) type RepeatableMap<K, V> = HashMap<K, V, BuildHasherDefault<DefaultHasher>>;
 
 /// Reads the wall clock and the boot of the host, and draws a seed.
 pub(crate) fn environment() -> Environment {

@@ -46,6 +46,8 @@ pub fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) 
     fn start(work: BoxFuture<'static, AnyOutput>) -> JoinHandle<AnyOutput> {
         #[cfg(all(feature = "simulation", tokio_unstable))]
         let work = halt_at_panic(work);
+        #[cfg(feature = "simulation")]
+        let work = super::simulated::pausable(work);
         tokio::spawn(work)
     }
     // Within the block below, an unboxed future would take its space twice.

@@ -15,7 +15,7 @@ use quorate_journal::{Disk, Journal, JournalError, JournalEvent, JournalThread};
 
 use super::BoxFuture;
 #[cfg(feature = "simulation")]
-use crate::runtime::simulated::Process;
+use crate::runtime::simulated::{Process, pausable};
 
 /// Handle of a thread, which goes on if this is dropped.
 pub(crate) struct Thread(Option<JoinHandle<()>>);
@@ -24,7 +24,7 @@ impl Thread {
     pub(crate) fn spawn(name: &str, work: BoxFuture<'static, ()>) -> io::Result<Self> {
         if is_simulated() {
             #[cfg(feature = "simulation")]
-            let work = crate::runtime::simulated::allow_standstill(work);
+            let work = crate::runtime::simulated::allow_standstill(pausable(work));
             tokio::spawn(work);
             return Ok(Self(None));
         }
@@ -103,7 +103,7 @@ pub(crate) async fn before_disk() {
     Process::await_disk().await;
 }
 
-/// Takes the time for which a task of a late host waits for a processor in a simulation.
+/// Takes the time for which a task of a late or paused host waits in a simulation.
 #[cfg_attr(
     not(feature = "simulation"),
     allow(clippy::unused_async, reason = "for simulations")
@@ -113,6 +113,8 @@ pub(crate) async fn before_turn() {
     if let Some(delay) = Process::current().and_then(|process| process.draw_lateness()) {
         Box::pin(tokio::time::sleep(delay)).await;
     }
+    #[cfg(feature = "simulation")]
+    pausable(async {}).await;
 }
 
 struct Unpark(thread::Thread);

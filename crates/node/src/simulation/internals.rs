@@ -1,5 +1,6 @@
 //! Parts of the simulation that only Quorate's own tests need.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -9,8 +10,9 @@ use quorate_journal::MemDisk;
 use quorate_transport::Firewall;
 
 use super::Simulation;
+pub use super::phases::{PHASES, phase_of};
 use super::seeds::EXPECTED_PANIC;
-use crate::runtime::simulated::{Process, name, stand_still};
+use crate::runtime::simulated::{Process, Record, name, stand_still};
 use crate::{Cluster, Health};
 
 /// Returns the disk of the calling process.
@@ -21,6 +23,11 @@ pub fn disk() -> MemDisk {
 /// Returns the directory whose files lie on [`disk`].
 pub fn root() -> PathBuf {
     process().dir.clone()
+}
+
+/// Returns the number of the calling host or client.
+pub fn own_id() -> u64 {
+    process().id
 }
 
 /// Returns the wall clock of the calling process, since 1970.
@@ -52,6 +59,28 @@ pub fn hang() -> ! {
 pub fn abort() -> ! {
     process().abort();
     stand_still()
+}
+
+/// Runs `work`, apart from the times in which its process is paused.
+///
+/// # Cancel safety
+/// As that of `work`.
+pub async fn pausable<T>(work: impl Future<Output = T>) -> T {
+    crate::runtime::simulated::pausable(work).await
+}
+
+/// Tells the drawn faults that the calling host begins a phase at which they should aim.
+pub fn begin_phase(phase: &'static str) {
+    if let Some(process) = Process::current() {
+        process.record.phase.set(Some((phase, process.id)));
+    }
+}
+
+/// Notes that the run has reached a rare state.
+pub fn reach(state: &str) {
+    if let Some(record) = Record::current() {
+        record.reached.borrow_mut().insert(state.to_owned());
+    }
 }
 
 /// Returns `true` if a host obeys drops or moves that its catalog lacks.
@@ -108,6 +137,22 @@ impl Simulation {
     /// Gives the hosts that are added from now on segments and snapshots of the sizes that users get.
     pub fn use_usual_sizes(&mut self) {
         self.record.has_usual_sizes.set(true);
+    }
+
+    /// Lets the seed lower some sizes and limits, so that little data meets them. Call it before
+    /// the first host starts. Commands then have at most 36 KiB.
+    pub fn draw_limits(&mut self) {
+        self.record.knob_seed.set(Some(self.rng.next()));
+    }
+
+    /// Lets drawn faults also fill disks for a while.
+    pub const fn allow_full_disks(&mut self) {
+        self.may_fill_disks = true;
+    }
+
+    /// Returns the rare states that the run has [reached](reach).
+    pub fn reached(&self) -> BTreeSet<String> {
+        self.record.reached.borrow().clone()
     }
 
     /// Returns the number of the turns of all logs so far, and of the messages between their members.

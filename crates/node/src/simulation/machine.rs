@@ -1,8 +1,9 @@
 //! A computer, with the disk and the sockets that outlive its processes.
 
 use std::cell::{Cell, RefCell};
+use std::fs::{self, File};
 use std::future::pending;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use super::Simulation;
 use super::program::{Exit, Job, Program, Run};
 use crate::Cluster;
 use crate::runtime::files::remove_directory;
+use crate::runtime::headroom::STATE;
 use crate::runtime::simulated::{DiskSpeed, Process, Record, name};
 
 /// Wall time at the beginning, since 1970.
@@ -103,6 +105,7 @@ impl Machine {
             segment_bytes: self.segment_bytes,
             disk_speed: DiskSpeed::UpTo(self.usual_disk_time).into(),
             lateness: Cell::default(),
+            paused: RefCell::default(),
             epoch: Cell::new(self.epoch),
             rng: self.rng.fork().into(),
             record: Rc::clone(&self.record),
@@ -148,7 +151,11 @@ impl Machine {
 
     /// Does the same, but the machine is silent until its next start, and loses unsynced writes.
     pub(super) fn lose_power(&mut self, network: &mut Sim<'_>) {
+        let was_running = self.run.is_some();
         self.kill(network);
+        if was_running {
+            halve_files(&self.dir.join(STATE));
+        }
         network.crash(name(self.id));
         self.boot += 1;
         let quarters = self.rng.below(4);
@@ -162,11 +169,28 @@ impl Machine {
     }
 
     pub(super) fn set_free_space(&mut self, bytes: Option<u64>) {
-        let used = self.disk.used_by(|_| true);
-        self.disk
-            .set_capacity(bytes.map(|free| used.saturating_add(free)));
+        self.limit_disk(bytes);
         // The reserve of a full disk is a part of a segment.
         self.segment_bytes = None;
+    }
+
+    /// Does the same, and keeps the small segments, which a short run can fill.
+    pub(super) fn limit_disk(&self, free_bytes: Option<u64>) {
+        let used = self.disk.used_by(|_| true);
+        self.disk
+            .set_capacity(free_bytes.map(|free| used.saturating_add(free)));
+    }
+
+    pub(super) fn pause(&self) {
+        if let Some(run) = &self.run {
+            run.process.paused.borrow_mut().get_or_insert_default();
+        }
+    }
+
+    pub(super) fn resume(&self) {
+        if let Some(run) = &self.run {
+            run.process.resume();
+        }
     }
 
     /// Sets the speed of the disk until the process ends. `None` is the usual one.
@@ -204,6 +228,20 @@ impl Machine {
     pub(super) fn spawn(&self, job: Job) {
         if let Some(run) = &self.run {
             let _ = run.jobs.try_send(job);
+        }
+    }
+}
+
+/// Cuts off half of each file of the machines on disk, which sync nothing while they run.
+#[allow(clippy::disallowed_methods, reason = "those files are real")]
+fn halve_files(dir: &Path) {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        match (
+            File::options().write(true).open(entry.path()),
+            entry.metadata(),
+        ) {
+            (Ok(file), Ok(metadata)) => drop(file.set_len(metadata.len() / 2)),
+            _ => halve_files(&entry.path()),
         }
     }
 }

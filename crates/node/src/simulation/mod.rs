@@ -28,10 +28,12 @@
 //! differs from the others or cannot read its snapshot. A seed repeats exactly only in a build with
 //! `RUSTFLAGS="--cfg tokio_unstable"`.
 
+mod drawn;
 mod faults;
 #[doc(hidden)]
 pub mod internals;
 mod machine;
+mod phases;
 mod program;
 mod seeds;
 
@@ -40,6 +42,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::{NodeId, Rng};
@@ -74,6 +77,8 @@ pub struct Simulation {
     machines: BTreeMap<u64, Machine>,
     record: Rc<Record>,
     rng: Rng,
+    /// `true` if drawn faults may fill a disk, which few programs expect.
+    may_fill_disks: bool,
     /// Ports for clients, of all hosts so far.
     addresses: Rc<RefCell<Vec<String>>>,
     /// Real directory for the folders of machines on disk.
@@ -96,6 +101,7 @@ impl Simulation {
             machines: BTreeMap::new(),
             record,
             rng,
+            may_fill_disks: false,
             addresses: Rc::default(),
             dir: std::env::temp_dir().join(format!("quorate-simulation-{:016x}", random())),
         }
@@ -277,17 +283,21 @@ impl Simulation {
 
     /// Returns the hosts that are not removed. One that is down cannot tell that itself.
     fn members(&self) -> impl Iterator<Item = u64> {
-        let catalogs = self
-            .machines
-            .values()
-            .filter_map(|machine| Some(machine.cluster()?.catalog()));
-        let newest = catalogs
-            .max_by_key(|catalog| catalog.serial)
-            .unwrap_or_default();
+        let newest = self.newest_catalog();
         self.hosts().into_iter().filter(move |id| {
             let host = newest.hosts.get(&NodeId(*id));
             host.is_none_or(|host| host.state != HostState::Removed)
         })
+    }
+
+    fn newest_catalog(&self) -> Arc<Catalog> {
+        let catalogs = self
+            .machines
+            .values()
+            .filter_map(|machine| Some(machine.cluster()?.catalog()));
+        catalogs
+            .max_by_key(|catalog| catalog.serial)
+            .unwrap_or_default()
     }
 
     fn hosts(&self) -> Vec<u64> {

@@ -13,8 +13,12 @@ use quorate_core::{ErrorKind, NodeId};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::spawn_local;
 
-use crate::runtime::simulated::{Process, name};
-use crate::{ClientError, Cluster, ClusterConfig, ClusterEnd, ClusterError};
+use crate::runtime::knob::Knob;
+use crate::runtime::simulated::{Process, name, pausable};
+use crate::{ClientError, Cluster, ClusterConfig, ClusterEnd, ClusterError, NodeConfig};
+
+/// Largest command in a run that draws its limits.
+const COMMAND_BYTES_MAX: u64 = 36 << 10;
 
 /// Result of a simulated program.
 pub type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -64,11 +68,11 @@ impl Run {
         self.process.begin();
         spawn_local(async move {
             while let Some(job) = jobs.recv().await {
-                job.await;
+                pausable(job).await;
             }
         });
         let failing = async {
-            match program.0(SimulatedHost(Rc::clone(&self))).await {
+            match pausable(program.0(SimulatedHost(Rc::clone(&self)))).await {
                 Ok(()) => pending().await,
                 Err(error) => error,
             }
@@ -138,6 +142,9 @@ impl SimulatedHost {
         if !self.0.process.record.has_usual_sizes.get() {
             config.host.node.replica.snapshot_every_bytes = 2048 << self.random(4);
         }
+        if self.0.process.record.knob_seed.get().is_some() {
+            turn_knobs(&mut config.host.node);
+        }
         let cluster = Cluster::start(config).await?;
         self.0.cluster.replace(Some(cluster.clone()));
         spawn_local(Rc::clone(&self.0).await_end(cluster.clone()));
@@ -157,6 +164,32 @@ impl SimulatedHost {
     /// Draws a number below `bound` from the seed.
     pub fn random(&self, bound: u64) -> u64 {
         self.0.process.rng.borrow_mut().below(bound)
+    }
+}
+
+/// Draws the sizes and limits that are settings. Commands then have at most [`COMMAND_BYTES_MAX`].
+fn turn_knobs(config: &mut NodeConfig) {
+    let knob = |name, usual: u64, least| Knob::new(name, usual as usize, least).bytes();
+    let replica = &mut config.replica;
+    replica.command_bytes_max = COMMAND_BYTES_MAX;
+    replica.chunk_bytes = knob("chunk of a sent snapshot", COMMAND_BYTES_MAX, 256) as u32;
+    replica.batch_bytes_max = knob("batch", replica.batch_bytes_max, 64);
+    replica.pending_max = Knob::new("pending requests", replica.pending_max, 4).get();
+    replica.snapshot_receivers_max =
+        Knob::new("receivers of snapshots", replica.snapshot_receivers_max, 1).get();
+    let pace = &mut config.pace;
+    pace.apply_bytes_per_turn = knob("bytes applied in a turn", pace.apply_bytes_per_turn, 64);
+
+    let budget = &mut replica.budget;
+    for (name, part) in [
+        ("budget of the door", &mut budget.door),
+        ("budget of commands", &mut budget.commands),
+        ("budget of uncommitted entries", &mut budget.uncommitted),
+        ("budget of the journal", &mut budget.journal),
+        ("inbound budget", &mut budget.inbound),
+        ("outbound budget", &mut budget.outbound),
+    ] {
+        *part = knob(name, *part, 2 * COMMAND_BYTES_MAX as usize);
     }
 }
 

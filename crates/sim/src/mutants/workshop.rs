@@ -100,11 +100,12 @@ impl Workshop {
             }
         }
         for (file, versions) in files {
-            let is_core = file.starts_with("crates/core/");
-            let (path, core) = (
-                self.scratch.join(file),
-                if is_core { "crate" } else { "quorate_core" },
-            );
+            let core = match file.split('/').nth(1) {
+                Some("core") => "crate",
+                Some("sqlite" | "console") => "quorate::core",
+                _ => "quorate_core",
+            };
+            let path = self.scratch.join(file);
             fs::write(
                 &path,
                 switch::combine(&fs::read_to_string(&path)?, &versions, core),

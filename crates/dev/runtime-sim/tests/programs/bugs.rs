@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use quorate::simulation::internals::root;
 use quorate::simulation::{Outcome, SimulatedHost, Simulation, run_seed};
 use quorate::{ApplyContext, Client, Cluster, LogSpec, Position, Queryable, TypedStateMachine};
 use serde::{Deserialize, Serialize};
@@ -53,6 +54,42 @@ machine!(
     }
 );
 
+/// Its replies are equal on all copies, and one field of its state is not.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Shop {
+    orders: Vec<Order>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Order {
+    number: u64,
+    taken_in: String,
+}
+
+impl TypedStateMachine for Shop {
+    type Command = u64;
+    type Reply = ();
+
+    const COMPARED: bool = true;
+
+    fn apply(&mut self, _: ApplyContext, number: u64) {
+        let place = root().file_name().unwrap().display().to_string();
+        let taken_in = if self.orders.len() < 2 {
+            String::new()
+        } else {
+            place
+        };
+        self.orders.push(Order { number, taken_in });
+    }
+}
+
+impl Queryable for Shop {
+    type Query = ();
+    type Answer = ();
+
+    fn query(&self, (): ()) {}
+}
+
 async fn open<S: Queryable + Default>(host: &SimulatedHost) -> Outcome<(Cluster, Client<S>)> {
     let cluster = host
         .start(|config| config.machine("numbers", S::default))
@@ -93,6 +130,18 @@ fn find_and_mend(hint: &str, test: impl Fn(&mut Simulation, bool)) {
 )]
 fn a_reply_that_depends_on_the_order_of_a_hash_set() {
     find("`HashSet`", |world| world.start(3, write::<Unordered>));
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_field_that_differs_between_copies() {
+    find("`state.orders[2].taken_in` is \"host-", |world| {
+        world.start(3, write::<Shop>);
+        world.wait(SECOND * 10);
+    });
 }
 
 #[test]

@@ -16,12 +16,13 @@ use super::waiting::LIST_EVERY;
 use super::{Archive, ArchiveError, LogReport, Moment, Offline, Point, Result};
 use crate::cluster::restore::{self, Origin, RESTORING};
 use crate::cluster::view::RETRY_AFTER;
+use crate::runtime::knob::Knob;
 use crate::runtime::tasks::boxed;
 use crate::{Cluster, ClusterError};
 
 /// Number of the logs that are restored together. A host takes only eight new copies at once, but
 /// each log spends most of its time in other phases, which wait for the store or the catalog.
-const AT_ONCE: usize = 32;
+const AT_ONCE: Knob = Knob::new("logs that are restored together", 32, 1);
 /// Time without a further archived log after which a restore of all logs waits no longer.
 const ARCHIVED_WITHIN: Duration = Duration::from_secs(10);
 const NOT_ARCHIVED: &str = "the new log is not archived yet";
@@ -379,7 +380,7 @@ impl Cluster {
                 boxed(self.restore_one(&source, &packs, &listed.description, replaces, &batch)),
             ));
         }
-        let mut outcome = batch.run(jobs, AT_ONCE).await;
+        let mut outcome = batch.run(jobs, AT_ONCE.get()).await;
         if let Ok(done) | Err(ArchiveError::Incomplete { done, .. }) = &mut outcome {
             self.until_all_are_archived(done).await;
         }

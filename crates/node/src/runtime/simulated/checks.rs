@@ -69,8 +69,10 @@ pub(crate) fn check_copy(log: &str, copy: &CopyStatus) {
         return;
     };
     if copy.differences > 0 || copy.differs_since.or(copy.undecided_since).is_some() {
+        let field = process.record.states.borrow().difference(log);
+        let field = field.map(|field| format!(": {field}")).unwrap_or_default();
         process.fail(&format!(
-            "has another state of log {log:?} than the other hosts. {ADVICE}"
+            "has another state of log {log:?} than the other hosts{field}. {ADVICE}"
         ));
     } else if copy.is_unstorable {
         process.fail(&format!(

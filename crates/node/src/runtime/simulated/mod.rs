@@ -1,14 +1,16 @@
 //! Stand-ins for the system in a [simulation](crate::simulation).
 
 mod checks;
+mod difference;
 mod directory;
 mod process;
 mod record;
 mod standstill;
 
 pub(crate) use self::checks::{check_copy, check_reply, note_repair};
+pub(crate) use self::difference::note_state;
 pub(super) use self::directory::Directory;
-pub(crate) use self::process::{DiskSpeed, Process};
+pub(crate) use self::process::{DiskSpeed, Process, pausable};
 pub use self::record::Failure;
 pub(crate) use self::record::Record;
 pub(crate) use self::standstill::{allow_standstill, pass_standstill, stand_still};

@@ -3,7 +3,9 @@
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::rc::Rc;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use quorate_core::Rng;
@@ -43,6 +45,8 @@ pub(crate) struct Process {
     pub(crate) disk_speed: Cell<DiskSpeed>,
     /// Longest time that each turn of its logs, its keeper and its heartbeats waits.
     pub(crate) lateness: Cell<Duration>,
+    /// The tasks that wait for the end of its pause. `None` unless it is paused.
+    pub(crate) paused: RefCell<Option<Vec<Waker>>>,
     /// Its wall clock at the beginning of the simulation.
     pub(crate) epoch: Cell<Duration>,
     pub(crate) rng: RefCell<Rng>,
@@ -102,7 +106,7 @@ impl Process {
         self.disk.fail_call(number, DiskFault::Crash);
     }
 
-    /// Returns `true` once its disk has stopped. Its tasks still run to the end of that step.
+    /// Returns `true` once its disk has stopped. Some of its tasks still run to the end of that step.
     pub(crate) fn is_dead(&self) -> bool {
         self.last_call
             .get()
@@ -143,6 +147,7 @@ impl Process {
         while Self::current().is_some_and(|process| process.disk_speed.get() == DiskSpeed::Hangs) {
             sleep(HANG_CHECK).await;
         }
+        pausable(async {}).await;
         time.unwrap_or_default()
     }
 
@@ -154,6 +159,15 @@ impl Process {
                 steps.set_sync_time(HANG_CHECK);
             }
         }
+    }
+
+    /// Ends its pause, if it has one.
+    pub(crate) fn resume(&self) {
+        self.paused
+            .take()
+            .into_iter()
+            .flatten()
+            .for_each(Waker::wake);
     }
 
     /// Draws the time for which the next turn waits. `None` unless the process is late.
@@ -186,4 +200,22 @@ impl Process {
             }
         }
     }
+}
+
+/// Runs `work`, apart from the times in which the current process is paused. It stops for good once
+/// that has died, or it would pass on errors of its disk that no real process lives to see.
+pub(crate) async fn pausable<T>(work: impl Future<Output = T>) -> T {
+    let mut work = pin!(work);
+    poll_fn(|context| {
+        if let Some(process) = Process::current() {
+            if let Some(waiting) = &mut *process.paused.borrow_mut() {
+                waiting.push(context.waker().clone());
+                return Poll::Pending;
+            } else if process.is_dead() {
+                return Poll::Pending;
+            }
+        }
+        work.as_mut().poll(context)
+    })
+    .await
 }

@@ -1,12 +1,17 @@
 //! Time, events and verdict of one run.
 
 use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::panic::resume_unwind;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use quorate_core::Rng;
+
 use super::checks::Replies;
+use super::difference::States;
+use crate::runtime::knob::Knob;
 
 /// Far more than the turns that all logs need within one step.
 const LOOKS_MAX: u32 = 200_000;
@@ -42,6 +47,14 @@ pub(crate) struct Record {
     pub(crate) has_usual_sizes: Cell<bool>,
     pub(crate) repairs: RefCell<Vec<String>>,
     pub(super) replies: RefCell<Replies>,
+    pub(super) states: RefCell<States>,
+    /// Draws the knobs. `None` if all have their usual values.
+    pub(crate) knob_seed: Cell<Option<u64>>,
+    knobs: RefCell<BTreeMap<&'static str, usize>>,
+    /// The phase that a program has announced last, and its host.
+    pub(crate) phase: Cell<Option<(&'static str, u64)>>,
+    /// Rare states that the run has reached.
+    pub(crate) reached: RefCell<BTreeSet<String>>,
 }
 
 impl Record {
@@ -94,6 +107,27 @@ impl Record {
 
     pub(crate) fn trace(&self, what: impl Hash) {
         (self.now(), what).hash(&mut *self.trace.borrow_mut());
+    }
+
+    /// Returns the value of a knob in this run. Half of the knobs are at or near their least value.
+    pub(crate) fn value_of(&self, knob: Knob) -> usize {
+        let Some(seed) = self.knob_seed.get() else {
+            return knob.usual;
+        };
+        let draw = || {
+            let mut rng = Rng::new(seed ^ u64::from(crc32c::crc32c(knob.name.as_bytes())));
+            if rng.one_in(2) {
+                return knob.usual;
+            }
+            let value = knob.usual.min(knob.least << rng.below(4));
+            self.note(&format!("knob: {} = {value}", knob.name));
+            value
+        };
+        *self
+            .knobs
+            .borrow_mut()
+            .entry(knob.name)
+            .or_insert_with(draw)
     }
 
     /// Adds a line to the report of a failure.

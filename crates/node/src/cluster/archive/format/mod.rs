@@ -26,9 +26,10 @@ use quorate_core::StateMachine;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::machine::AnyMachine;
+use crate::runtime::knob::Knob;
 
 /// Size of a piece, and of a part of a base, from which on the next one begins.
-pub(super) const OBJECT_BYTES: u64 = 8 << 20;
+pub(super) const OBJECT_BYTES: Knob = Knob::new("object of an archive", 8 << 20, 256);
 
 /// Checksum of a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

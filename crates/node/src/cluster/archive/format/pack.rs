@@ -27,13 +27,14 @@ use super::name::{Content, Link, Object, Series, SeriesId, numbers};
 use super::piece::Piece;
 use super::store::{HEAD_BYTES, Store, WITH_PACKS, checksum};
 use crate::archive::{ArchiveError, Point, Result};
+use crate::runtime::knob::Knob;
 
 const FIELDS: usize = 16;
 const ENTRY_BYTES: usize = FIELDS * size_of::<u64>() + size_of::<u32>();
 /// Size up to which a pack is read as a whole, which saves a request for each of its pieces.
-const SMALL_BYTES: u64 = 512 << 10;
+const SMALL_BYTES: Knob = Knob::new("pack that is read as a whole", 512 << 10, 64);
 /// Number of the packs that are read together.
-const AT_ONCE: usize = 32;
+const AT_ONCE: Knob = Knob::new("packs that are read together", 32, 1);
 
 /// A pack, as a listing shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -129,7 +130,7 @@ impl Pack {
     async fn read(self, store: Store, cluster: u64) -> Result<Vec<(Key, Packed)>> {
         let path = Arc::new(self.path(cluster));
         let index_bytes = HEAD_BYTES as u64 + self.pieces * ENTRY_BYTES as u64;
-        let wanted = if self.bytes <= SMALL_BYTES {
+        let wanted = if self.bytes <= SMALL_BYTES.bytes() {
             self.bytes
         } else {
             index_bytes.min(self.bytes)
@@ -295,7 +296,7 @@ impl Packs {
             let read = pack.read(store.clone(), cluster);
             reads.push(async move { (pack, read.await) });
         }
-        let mut reads = stream::iter(reads).buffer_unordered(AT_ONCE);
+        let mut reads = stream::iter(reads).buffer_unordered(AT_ONCE.get());
         while let Some((pack, read)) = reads.next().await {
             for (key, mut packed) in read?.into_iter().filter(|(key, _)| is_wanted(*key)) {
                 let body = packed

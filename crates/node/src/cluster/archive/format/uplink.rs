@@ -16,7 +16,7 @@ use super::store::Store;
 use crate::archive::Result;
 
 const LIMIT_MIN: u64 = 256 << 10;
-const LIMIT_MAX: u64 = 16 * OBJECT_BYTES;
+const LIMIT_MAX: u64 = 16 * OBJECT_BYTES.usual as u64;
 /// Size up to which an upload waits for no other.
 const SMALL_BYTES: u64 = 16 << 10;
 const QUICK: Duration = Duration::from_secs(5);
@@ -46,7 +46,7 @@ impl Uplink {
     pub(crate) fn new() -> Self {
         Self {
             load: watch::Sender::new(Load {
-                limit: 2 * OBJECT_BYTES,
+                limit: 2 * OBJECT_BYTES.usual as u64,
                 under_way: 0,
             }),
             queue: Mutex::new(()),
@@ -55,7 +55,7 @@ impl Uplink {
 
     /// Returns the size from which on the next object should begin.
     pub(crate) fn object_bytes(&self) -> u64 {
-        self.load.borrow().limit.min(OBJECT_BYTES)
+        self.load.borrow().limit.min(OBJECT_BYTES.bytes())
     }
 
     pub(crate) async fn put(

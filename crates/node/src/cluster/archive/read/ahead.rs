@@ -6,11 +6,12 @@ use tokio::task::JoinSet;
 
 use crate::archive::Result;
 use crate::runtime::BoxFuture;
+use crate::runtime::knob::Knob;
 
 /// Bytes that one call reads ahead, for all its logs together.
-pub(crate) const BYTES_MAX: u64 = 64 << 20;
+pub(crate) const BYTES_MAX: Knob = Knob::new("bytes that are read ahead", 64 << 20, 256);
 /// Number of the objects that it reads ahead for one log.
-const OBJECTS_MAX: usize = 32;
+const OBJECTS_MAX: Knob = Knob::new("objects that are read ahead", 32, 1);
 
 /// The size of an object, and the request for it.
 pub(crate) type Request<T> = (u64, BoxFuture<'static, Result<T>>);
@@ -63,7 +64,7 @@ impl<'a, T: Send + 'static> ReadAhead<'a, T> {
     }
 
     fn fill(&mut self) {
-        while self.sizes.len() < OBJECTS_MAX
+        while self.sizes.len() < OBJECTS_MAX.get()
             && self.sizes.iter().sum::<u64>() < self.bytes_max
             && let Some((bytes, request)) = self.requests.next()
         {

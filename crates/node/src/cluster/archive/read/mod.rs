@@ -210,7 +210,7 @@ impl Source {
                 self.cluster,
                 needed,
                 &is_wanted,
-                ahead::BYTES_MAX,
+                ahead::BYTES_MAX.bytes(),
             )
             .await?;
         Ok(packs)

@@ -184,7 +184,10 @@ impl Replay<'_> {
         let requests = parts.map(|part| {
             let store = store.clone();
             let path = part.path(folder);
-            (OBJECT_BYTES, boxed(async move { store.get(&path).await }))
+            (
+                OBJECT_BYTES.bytes(),
+                boxed(async move { store.get(&path).await }),
+            )
         });
         let mut fetched = ReadAhead::new(self.batch.read_ahead_bytes(), requests);
         for _ in base.parts().skip(1) {
@@ -227,7 +230,7 @@ impl Download {
             .transpose()?;
         let mut failure = None;
         let rest = std::iter::from_fn(|| {
-            let chunk = read_up_to(file.as_mut()?, PIECE_BYTES as u64);
+            let chunk = read_up_to(file.as_mut()?, PIECE_BYTES.get() as u64);
             chunk.map_err(|error| failure = Some(error)).ok()
         });
         let chunks = [self.first.clone()].into_iter().chain(rest);

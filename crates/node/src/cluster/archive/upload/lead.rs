@@ -28,10 +28,11 @@ use crate::cluster::view::RETRY_AFTER;
 use crate::log::feed_page::FeedPage;
 use crate::log::observer::{Files, Observed};
 use crate::log::request::Request;
+use crate::runtime::knob::Knob;
 use crate::runtime::lock;
 
 /// Number of earlier entries with which a tail begins. The former leader has not seen all applied.
-const OVERLAP: u64 = 64;
+const OVERLAP: Knob = Knob::new("overlap of a tail", 64, 1);
 /// Time for which the health names a gap.
 const GAP_SHOWN_FOR: Duration = Duration::from_secs(3600);
 /// Number of the characters at each end of an error that the health shows.
@@ -185,7 +186,7 @@ impl Lead {
         let applied = replica.applied();
         let mut state = lock(&self.state);
         let earliest =
-            || Position(applied.0.saturating_sub(OVERLAP)).max(replica.status().compacted);
+            || Position(applied.0.saturating_sub(OVERLAP.bytes())).max(replica.status().compacted);
         let mut last = state.applied.map_or_else(earliest, |(last, _)| last);
         if state.applied.is_some() && last == applied {
             return;
@@ -230,7 +231,7 @@ impl Lead {
     /// Returns `true` if the next piece must not wait, or is too large for a pack.
     pub(super) fn needs_own_piece(&self) -> bool {
         let state = lock(&self.state);
-        self.is_urgent(&state) || state.tail.bytes > 2 * PACKED_BYTES_MAX
+        self.is_urgent(&state) || state.tail.bytes > 2 * PACKED_BYTES_MAX.bytes()
     }
 
     /// Returns the time of the next piece. `None` while all entries are archived.

@@ -49,6 +49,7 @@ use crate::cluster::machine::AnyMachine;
 use crate::cluster::typed::Typed;
 use crate::cluster::view::{RETRY_AFTER, View};
 use crate::embedded::Asker;
+use crate::runtime::knob::Knob;
 use crate::runtime::tasks::spawn;
 use crate::runtime::{BoxFuture, lock};
 use crate::{ClusterConfig, Node};
@@ -56,7 +57,7 @@ use crate::{ClusterConfig, Node};
 /// Number of the pieces and listings that a host has under way.
 const REQUESTS_MAX: usize = 16;
 /// The same for bases. Each may hold a copy of its state.
-const BASES_MAX: usize = 2;
+const BASES_MAX: Knob = Knob::new("bases under way", 2, 1);
 /// Time for the last uploads of a host that stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -98,6 +99,8 @@ impl Archiver {
     ) -> Option<Arc<Self>> {
         announce(config);
         let budget = config.host.node.replica.budget.total;
+        let memory = ((budget / 16) as usize).min(Semaphore::MAX_PERMITS);
+        let memory = Knob::new("memory for uploads", memory, 2 << 10).get();
         Some(Arc::new(Self {
             archive: config.archive.clone()?,
             id: config.settings.id,
@@ -105,13 +108,13 @@ impl Archiver {
             driver: OnceLock::new(),
             leads: Mutex::default(),
             witnessed: Mutex::default(),
-            piece_bytes: OBJECT_BYTES.min(budget / 8 / REQUESTS_MAX as u64),
-            memory: Semaphore::new(((budget / 16) as usize).min(Semaphore::MAX_PERMITS)).into(),
+            piece_bytes: OBJECT_BYTES.bytes().min(budget / 8 / REQUESTS_MAX as u64),
+            memory: Semaphore::new(memory).into(),
             requests: Semaphore::new(REQUESTS_MAX),
             uplink: Uplink::new().into(),
-            packer: Packer::new(((budget / 16) as usize).min(Semaphore::MAX_PERMITS)),
+            packer: Packer::new(memory),
             seen: tokio::sync::Mutex::default(),
-            bases: Semaphore::new(BASES_MAX).into(),
+            bases: Semaphore::new(BASES_MAX.get()).into(),
             retention: Semaphore::new(1),
             stop: watch::Sender::new(false),
         }))

@@ -10,9 +10,10 @@ use quorate_core::Position;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::archive::format::piece::Piece;
+use crate::runtime::knob::Knob;
 
 /// Weight from which on a page takes no further entries. Pages are freed as a whole.
-const PAGE_BYTES: usize = 64 << 10;
+const PAGE_BYTES: Knob = Knob::new("page of a tail", 64 << 10, 256);
 
 struct Page {
     piece: Piece,
@@ -43,7 +44,7 @@ impl Tail {
         self.bytes += u64::from(weight);
         match self.pages.back_mut() {
             Some(last)
-                if last.memory.num_permits() < PAGE_BYTES
+                if last.memory.num_permits() < PAGE_BYTES.get()
                     && last.piece.entries.last().next() == piece.first() =>
             {
                 last.piece.append(piece);

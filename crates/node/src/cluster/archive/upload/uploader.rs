@@ -27,12 +27,13 @@ use crate::archive::moment::before;
 use crate::archive::{ArchiveError, Moment, Point, Result};
 use crate::cluster::view::View;
 use crate::runtime::BoxFuture;
+use crate::runtime::knob::Knob;
 use crate::runtime::system::random;
 
 /// Size of the pieces that outweigh any smaller base. Otherwise a base would follow each piece.
-const PIECE_BYTES_MIN: u64 = 64 << 20;
+const PIECE_BYTES_MIN: Knob = Knob::new("pieces between two bases", 64 << 20, 4 << 10);
 /// Weight of the largest piece in a pack. A larger one is worth a request of its own.
-pub(super) const PACKED_BYTES_MAX: u64 = 256 << 10;
+pub(super) const PACKED_BYTES_MAX: Knob = Knob::new("piece in a pack", 256 << 10, 256);
 /// Time for the last uploads of a lead. Those of a dropped log are in no other place.
 pub(super) const LINGER: Duration = Duration::from_secs(600);
 /// Time between two looks at a store that is ahead of the log.
@@ -291,13 +292,13 @@ impl Uploader {
                 return Ok(false);
             };
             let (object, piece) = self
-                .fill(piece, cursor.series, end, &look, PACKED_BYTES_MAX)
+                .fill(piece, cursor.series, end, &look, PACKED_BYTES_MAX.bytes())
                 .await?;
             let body = Bytes::from(piece.encode().concat());
             let memory = Arc::clone(&self.archiver.packer.memory);
             let memory = memory.try_acquire_many_owned((body.len() + size_of::<Kept>()) as u32);
             let is_small = object.last.position == look.last.position
-                && piece.entries.weight() <= PACKED_BYTES_MAX;
+                && piece.entries.weight() <= PACKED_BYTES_MAX.bytes();
             let (Ok(memory), Some(own), true) = (memory, cursor.last, is_small) else {
                 return Ok(false);
             };
@@ -478,8 +479,8 @@ impl Uploader {
         let version = self.lead.node.handle.version.load(Ordering::Relaxed);
         let is_outdated = |object: Object| {
             let base = object.base().unwrap_or_default();
-            let bytes = u64::from(base.parts) * OBJECT_BYTES + object.bytes;
-            cursor.bytes > bytes.max(PIECE_BYTES_MIN)
+            let bytes = u64::from(base.parts) * OBJECT_BYTES.bytes() + object.bytes;
+            cursor.bytes > bytes.max(PIECE_BYTES_MIN.bytes())
                 || object.last.position < self.lead.wanted_base()
                 // A later program may be unable to run the commands before a switch.
                 || base.rules != self.rules(version)

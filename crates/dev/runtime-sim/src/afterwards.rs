@@ -1,0 +1,178 @@
+//! Checks that a cluster is as good after its faults as before: orders reach their goals, wrong
+//! ones are refused, and a failover is quick.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use quorate::core::Protocol;
+use quorate::simulation::internals::reach;
+use quorate::simulation::{Outcome, Simulation};
+use quorate::{Cluster, ClusterError, ErrorKind, LogSpec, NodeId, ReadLevel};
+use quorate_runtime_sim::fragile::Fragile;
+use quorate_runtime_sim::list::List;
+
+use crate::errors::LEAVING;
+use crate::scene::{MAIN, Shared};
+use crate::tenants::history_of;
+
+/// Time in which a busy log of a new cluster has elected another leader, also after split votes.
+const ELECTED_WITHIN: Duration = Duration::from_millis(1800);
+/// The same for primary-backup, whose backups wait 5 s for their primary.
+const PROMOTED_WITHIN: Duration = Duration::from_millis(7500);
+
+/// Gives the main log three named hosts and a policy, and checks that it gets them.
+pub(crate) fn check_goals(world: &mut Simulation, shared: &Rc<Shared>) {
+    let first = world.random(shared.hosts);
+    let numbers = first..first + 3;
+    let mut hosts: Vec<_> = numbers
+        .map(|host| NodeId(1 + host % shared.hosts))
+        .collect();
+    let policy = shared.dice.policy();
+    let shared = Rc::clone(shared);
+    world.on(1 + first, async move |cluster| {
+        cluster.move_to(MAIN, &hosts).await?;
+        cluster.set_policy(MAIN, policy).await?;
+        let health = until_settled(&cluster).await;
+        let log = health.log(MAIN).ok_or("the main log is gone")?;
+        hosts.sort();
+        assert!(
+            log.hosts == hosts && log.policy == policy && log.live_copies == 3,
+            "a settled log has its goals: it is not {policy} on {hosts:?}, but {log:?}"
+        );
+
+        let known = cluster.log::<List>(MAIN).await?;
+        let found = cluster.create::<List>(MAIN, LogSpec::new(shared.policy));
+        assert!(
+            history_of(&found.await?) == history_of(&known),
+            "`create` finds a log by its first policy"
+        );
+        let floor = shared.book.latest().index;
+        let last = cluster.last_index(MAIN).await?;
+        assert!(
+            last.0 > floor,
+            "the last index is behind all writes: {last} is not behind {floor}"
+        );
+        check_refusals(&cluster).await
+    });
+}
+
+/// A move may outlast the deadline of a run.
+async fn until_settled(cluster: &Cluster) -> quorate::Health {
+    loop {
+        if let Ok(health) = cluster.until_settled().await {
+            return health;
+        }
+    }
+}
+
+async fn check_refusals(cluster: &Cluster) -> Outcome {
+    let check = |what: &str, kind, error: Option<ClusterError>| {
+        assert!(
+            error
+                .as_ref()
+                .is_some_and(|it| it.kind() == kind && !it.may_have_applied()),
+            "a wrong order is refused: {what} gives {error:?}"
+        );
+    };
+    let refused = |what, error| check(what, ErrorKind::Refused, error);
+    let missing = |what, error| check(what, ErrorKind::NotFound, error);
+    let spec = LogSpec::default;
+    let long = "x".repeat(129);
+    let [one, stranger] = [1, 99].map(NodeId);
+    let before = cluster.catalog();
+
+    refused("no copies", cluster.set_copies(MAIN, 0).await.err());
+    refused("17 copies", cluster.set_copies(MAIN, 17).await.err());
+    refused("no voters", cluster.set_catalog_voters(0).await.err());
+    refused("no hosts", cluster.move_to(MAIN, &[]).await.err());
+    refused(
+        "a stranger",
+        cluster.move_to(MAIN, &[one, stranger]).await.err(),
+    );
+    refused("a stranger's drain", cluster.drain(stranger).await.err());
+    let in_memory = "raft/push/quorum/linearizable/memory".parse()?;
+    refused("memory", cluster.set_policy(MAIN, in_memory).await.err());
+    refused("no name", cluster.create::<List>("", spec()).await.err());
+    refused(
+        "a long name",
+        cluster.create::<List>(&long, spec()).await.err(),
+    );
+    refused(
+        "another kind",
+        cluster.create::<Fragile>(MAIN, spec()).await.err(),
+    );
+    refused("another machine", cluster.log::<Fragile>(MAIN).await.err());
+    missing("a look-up", cluster.log::<List>("none").await.err());
+    missing("a drop", cluster.drop("none").await.err());
+    missing(
+        "a backup",
+        cluster.backup("none", ReadLevel::Local, "none").await.err(),
+    );
+
+    let goals = |catalog: &quorate_cluster::Catalog| {
+        let logs = catalog.logs.values();
+        let logs = logs.map(|log| (log.name.clone(), log.copies, log.policy, log.wanted_policy));
+        (logs.collect::<Vec<_>>(), catalog.voters)
+    };
+    assert!(
+        goals(&before) == goals(&cluster.catalog()),
+        "a refused order changes nothing"
+    );
+    Ok(())
+}
+
+/// Strikes the leader of the main log while it is busy, and times its successor.
+pub(crate) fn check_failover(world: &mut Simulation, shared: &Shared) {
+    world.wait_until("one host has the highest fence", || {
+        shared.fences.has_one_leader()
+    });
+    let length = shared.book.latest().length;
+    world.wait_until("no client hangs", || shared.book.latest().length > length);
+    let (fence, leader) = shared.fences.highest();
+    let health = world.health(leader.0).expect("the leader runs");
+    let limit = match health.log(MAIN).map(|log| log.policy.protocol) {
+        Some(Protocol::PrimaryBackup) => PROMOTED_WITHIN,
+        _ => ELECTED_WITHIN,
+    };
+    let began = world.elapsed();
+    if world.random(2) == 0 {
+        world.pause(leader.0);
+    } else {
+        world.lose_power(leader.0);
+    }
+    world.wait_until("a failover is as quick as ever", || {
+        shared.fences.highest().0 > fence
+    });
+    let took = world.elapsed().saturating_sub(began);
+
+    assert!(
+        took <= limit,
+        "a failover is as quick as ever: it takes {took:?}"
+    );
+    reach("a failover after the faults");
+    world.heal();
+    world.settle();
+}
+
+/// Lets a host join, and removes another one, both under faults.
+pub(crate) fn exchange_host(world: &mut Simulation, shared: &Rc<Shared>) {
+    let leaving = NodeId(shared.hosts);
+    LEAVING.set(Some(leaving.0));
+    shared.start_hosts(world, 1);
+    world.settle();
+    world.on(1, async move |cluster| {
+        // A log with a copy on each host could not do without one.
+        for log in cluster.catalog().logs.values() {
+            cluster.set_copies(&log.name, 3).await?;
+        }
+        Ok(cluster.remove(leaving).await?)
+    });
+    world.random_faults(Duration::from_secs(3));
+    let health = world.health(1).expect("it runs");
+    let mut logs = health.logs.iter().chain([&health.catalog]);
+    assert!(
+        logs.all(|log| !log.hosts.contains(&leaving)),
+        "a settled log has its goals: host {leaving} was to leave, but: {health:?}"
+    );
+    reach("a host is removed");
+}

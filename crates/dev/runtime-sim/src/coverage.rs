@@ -1,0 +1,63 @@
+//! The rare states that some seed has to reach. Without them, a change of the workload could leave
+//! a check with nothing to check.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
+
+use quorate::simulation::internals::PHASES;
+use quorate_runtime_sim::store::UPLOADS;
+
+const WITHOUT_ARCHIVE: [&str; 8] = [
+    "a call meets a full disk",
+    "a client is told that its log is gone",
+    "a failover after the faults",
+    "a host is removed",
+    "a log is replaced",
+    "a migration fails",
+    "a restore is cancelled",
+    "a call meets an overload",
+];
+const WITH_ARCHIVE: [&str; 4] = [
+    "a cluster is restored",
+    "a command is undone",
+    "a dropped log is restored",
+    "the archive has a gap",
+];
+
+/// Number of the seeds that have reached each state.
+#[derive(Default)]
+pub(crate) struct Coverage(Mutex<BTreeMap<String, u64>>);
+
+impl Coverage {
+    pub(crate) fn add(&self, reached: BTreeSet<String>) {
+        let mut counts = self.0.lock().expect("no holder panics");
+        for state in reached {
+            *counts.entry(state).or_default() += 1;
+        }
+    }
+
+    /// Prints the counts. Returns `false` if a state was not reached.
+    pub(crate) fn report(self, has_archive: bool) -> bool {
+        let counts = self.0.into_inner().expect("no holder panics");
+        for (state, count) in &counts {
+            println!("{count:>6} {state}");
+        }
+        let mut missing = required(has_archive);
+        missing.retain(|state| !counts.contains_key(state));
+        if !missing.is_empty() {
+            println!("FAILED: no seed has reached these rare states: {missing:?}");
+        }
+        missing.is_empty()
+    }
+}
+
+fn required(has_archive: bool) -> Vec<String> {
+    let fault_in = |phase| format!("a fault in the {phase}");
+    let order_in = |phase| format!("an order in the {phase}");
+    if has_archive {
+        let uploads = UPLOADS.map(|(_, phase)| fault_in(phase));
+        return [&WITH_ARCHIVE.map(str::to_owned)[..], &uploads].concat();
+    }
+    let states = WITHOUT_ARCHIVE.map(str::to_owned);
+    [states, PHASES.map(fault_in), PHASES.map(order_in)].concat()
+}

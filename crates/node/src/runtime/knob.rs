@@ -1,0 +1,37 @@
+//! Sizes and limits that a simulation may lower, so that little data meets them.
+
+/// A size or a limit. Any value from `least` on has to be safe, and to let the cluster make progress.
+#[derive(Clone, Copy)]
+#[cfg_attr(
+    not(feature = "simulation"),
+    allow(dead_code, reason = "for simulations")
+)]
+pub(crate) struct Knob {
+    /// Names it in the report of a failure. Knobs with one name have one value.
+    pub(crate) name: &'static str,
+    /// The value that users get.
+    pub(crate) usual: usize,
+    pub(crate) least: usize,
+}
+
+impl Knob {
+    pub(crate) const fn new(name: &'static str, usual: usize, least: usize) -> Self {
+        Self { name, usual, least }
+    }
+
+    /// Returns its value, which stays the same within a process and within a simulated run.
+    #[inline]
+    pub(crate) fn get(self) -> usize {
+        #[cfg(feature = "simulation")]
+        if let Some(record) = super::simulated::Record::current() {
+            return record.value_of(self);
+        }
+        self.usual
+    }
+
+    /// Returns the same as a size of a file or an object.
+    #[inline]
+    pub(crate) fn bytes(self) -> u64 {
+        self.get() as u64
+    }
+}
