@@ -101,7 +101,7 @@ impl Cluster {
     /// one of another cluster. Get its client from [`Self::log`].
     ///
     /// If that log runs here and the moment is not uploaded yet, the call waits for that. The new log
-    /// begins far above all indexes that its name has used, and has no sessions.
+    /// begins far above all indexes that the archive knows of its name, and has no sessions.
     ///
     /// # Errors
     /// [`ArchiveError::Unavailable`] names the moments that can be restored. [`ArchiveError::Cluster`]
@@ -225,6 +225,13 @@ impl Cluster {
             let version = built.state.machine().version_in_use();
             self.put_in_force(&built.description.kind, version).await?;
         }
+        let mut used = histories.highest_index();
+        if restore.target != restore.source {
+            used = used.max(
+                self.highest_index_of(batch.archive, &restore.target)
+                    .await?,
+            );
+        }
         let mut report = built.report;
         report.name.clone_from(&restore.target);
         let may_replace = match restore.replaces {
@@ -244,7 +251,7 @@ impl Cluster {
             ),
             former_policies: built.description.policies,
             former: None,
-            used: Some(histories.highest_index()),
+            used: Some(used),
             only_if_empty: restore.replaces == Replaces::Empty,
         };
         if may_replace {
@@ -256,6 +263,15 @@ impl Cluster {
             self.restore_log(order).await?;
         }
         Ok(report)
+    }
+
+    /// Returns the highest archived index of all logs that have had a name.
+    async fn highest_index_of(&self, archive: &Archive, name: &str) -> Result<Position> {
+        let source = Source::only(archive.sources().await?, None)?;
+        match source.histories(archive, name).await {
+            Err(ArchiveError::NotFound(_)) => Ok(Position::ZERO),
+            histories => Ok(histories?.highest_index()),
+        }
     }
 
     /// Returns the id of a restored log, if this cluster archives it.
