@@ -64,6 +64,7 @@ const LIVENESS_AND_HEALTH: &[&str] = &[
     "all orders have ended",
     "a failover is as quick as ever",
     "the next steps meet all goals",
+    "a drained host loses all copies",
 ];
 
 /// Returns the largest number of failures of liveness or health that does not block.

@@ -6,12 +6,15 @@ use std::time::Duration;
 
 use quorate::core::Protocol;
 use quorate::simulation::internals::reach;
-use quorate::simulation::{Outcome, Simulation};
-use quorate::{Cluster, ClusterError, ErrorKind, LogSpec, NodeId, ReadLevel};
+use quorate::simulation::{Outcome, Simulation, elapsed};
+use quorate::{Cluster, ClusterError, ErrorKind, LogSpec, NodeId, ReadCopies, ReadLevel};
+use quorate_cluster::Catalog;
 use quorate_runtime_sim::fragile::Fragile;
 use quorate_runtime_sim::list::List;
+use tokio::time::sleep;
 
 use crate::errors::LEAVING;
+use crate::operator::{Operator, undo_impossible_goals};
 use crate::scene::{MAIN, Shared};
 use crate::tenants::history_of;
 
@@ -19,6 +22,8 @@ use crate::tenants::history_of;
 const ELECTED_WITHIN: Duration = Duration::from_millis(1800);
 /// The same for primary-backup, whose backups wait 5 s for their primary.
 const PROMOTED_WITHIN: Duration = Duration::from_millis(7500);
+/// Time in which a few small logs leave a host.
+const DRAINED_WITHIN: Duration = Duration::from_secs(120);
 
 /// Gives the main log three named hosts and a policy, and checks that it gets them.
 pub(crate) fn check_goals(world: &mut Simulation, shared: &Rc<Shared>) {
@@ -27,10 +32,20 @@ pub(crate) fn check_goals(world: &mut Simulation, shared: &Rc<Shared>) {
     let mut hosts: Vec<_> = numbers
         .map(|host| NodeId(1 + host % shared.hosts))
         .collect();
-    let policy = shared.dice.policy();
     let shared = Rc::clone(shared);
     world.on(1 + first, async move |cluster| {
         cluster.move_to(MAIN, &hosts).await?;
+        // The move holds the first order up, so the second takes it back or takes its place.
+        let mut policy = cluster
+            .catalog()
+            .find(MAIN)
+            .ok_or("the main log is gone")?
+            .1
+            .policy;
+        cluster.set_policy(MAIN, shared.dice.policy()).await?;
+        if shared.dice.one_in(2) {
+            policy = shared.dice.policy();
+        }
         cluster.set_policy(MAIN, policy).await?;
         let health = until_settled(&cluster).await;
         let log = health.log(MAIN).ok_or("the main log is gone")?;
@@ -63,6 +78,14 @@ async fn until_settled(cluster: &Cluster) -> quorate::Health {
             return health;
         }
     }
+}
+
+/// A log with a voter on each host could not do without one.
+async fn set_three_copies(cluster: &Cluster) -> Outcome {
+    for log in cluster.catalog().logs.values() {
+        cluster.set_copies(&log.name, 3).await?;
+    }
+    Ok(())
 }
 
 async fn check_refusals(cluster: &Cluster) -> Outcome {
@@ -109,7 +132,7 @@ async fn check_refusals(cluster: &Cluster) -> Outcome {
         cluster.backup("none", ReadLevel::Local, "none").await.err(),
     );
 
-    let goals = |catalog: &quorate_cluster::Catalog| {
+    let goals = |catalog: &Catalog| {
         let logs = catalog.logs.values();
         let logs = logs.map(|log| (log.name.clone(), log.copies, log.policy, log.wanted_policy));
         (logs.collect::<Vec<_>>(), catalog.voters)
@@ -154,6 +177,47 @@ pub(crate) fn check_failover(world: &mut Simulation, shared: &Shared) {
     world.settle();
 }
 
+/// Drains a host while each has a copy of the main log, so that none is free for a replacement.
+pub(crate) fn check_drain(world: &mut Simulation, shared: &Shared) {
+    let drained = NodeId(1 + world.random(shared.hosts));
+    let readers = shared.hosts as usize - 3;
+    world.on(1, async move |cluster| {
+        set_three_copies(&cluster).await?;
+        cluster
+            .set_read_copies(MAIN, ReadCopies::default().anywhere(readers))
+            .await?;
+        until_settled(&cluster).await;
+        cluster.drain(drained).await?;
+        let has_copy =
+            |catalog: &Catalog| catalog.logs.values().any(|log| catalog.is_on(log, drained));
+        let deadline = elapsed() + DRAINED_WITHIN;
+        while has_copy(&cluster.catalog()) {
+            assert!(
+                elapsed() < deadline,
+                "a drained host loses all copies: {}",
+                cluster.health().await
+            );
+            sleep(Duration::from_millis(100)).await;
+        }
+        Ok(undo_impossible_goals(&cluster).await?)
+    });
+    reach("a host is drained");
+    world.settle();
+}
+
+/// Lets one more tenant go through a long row of orders. Under faults, few rows get far.
+pub(crate) fn change_tenant(world: &mut Simulation, shared: &Rc<Shared>) {
+    let shared = Rc::clone(shared);
+    world.on(1, async move |cluster| {
+        let tenant = shared.tenants.add(shared.book.counter());
+        Operator::new(cluster, &shared)
+            .change_tenant(&tenant, 10)
+            .await;
+        Ok(())
+    });
+    world.settle();
+}
+
 /// Lets a host join, and removes another one, both under faults.
 pub(crate) fn exchange_host(world: &mut Simulation, shared: &Rc<Shared>) {
     let leaving = NodeId(shared.hosts);
@@ -161,10 +225,7 @@ pub(crate) fn exchange_host(world: &mut Simulation, shared: &Rc<Shared>) {
     shared.start_hosts(world, 1);
     world.settle();
     world.on(1, async move |cluster| {
-        // A log with a copy on each host could not do without one.
-        for log in cluster.catalog().logs.values() {
-            cluster.set_copies(&log.name, 3).await?;
-        }
+        set_three_copies(&cluster).await?;
         Ok(cluster.remove(leaving).await?)
     });
     world.random_faults(Duration::from_secs(3));

@@ -28,7 +28,7 @@ const CLOCKS_DIFFER_BY: Duration = Duration::from_secs(2);
 pub(crate) struct Archives {
     pub(crate) store: FaultyStore,
     pub(crate) for_uploads: Archive,
-    window: Duration,
+    pub(crate) window: Duration,
     /// Each index that a health has called archived, with its log time.
     promised: RefCell<BTreeMap<Position, Timestamp>>,
     /// Copies of the store from random moments, as if all hosts had been lost then.
@@ -70,6 +70,9 @@ impl Archives {
     pub(crate) async fn watch(self: Rc<Self>, cluster: Cluster) {
         loop {
             sleep(self.dice.millis(2000)).await;
+            if !self.dice.is_calm.get() && self.dice.one_in(150) {
+                self.store.faults().starved_until = elapsed() + Duration::from_secs(15);
+            }
             let health = cluster.health().await;
             let archived = health.log(MAIN).and_then(|log| log.archived);
             let Some(archived) = archived.filter(|archived| archived.position.0 > 0) else {
@@ -234,7 +237,9 @@ async fn check_edges(archive: &Archive, span: Span, all: &[Span], state: &List, 
     let Span { first, last, .. } = span;
     let next_time = state.times.iter().find(|time| **time > last.time.0);
     let times = [first.time.0.saturating_sub(1), last.time.0 + 1].into_iter();
-    let times = times.chain(next_time.copied());
+    // By then, the next write has surely been seen.
+    let later = next_time.map(|time| time + 2 * CLOCKS_DIFFER_BY.as_millis() as u64);
+    let times = times.chain(next_time.copied()).chain(later);
     let times = times.map(|time| Moment::Time(Timestamp(time)));
     let indexes = [first.position.0.checked_sub(1), Some(last.position.0 + 1)];
     for moment in indexes.into_iter().flatten().map(at).chain(times) {
@@ -244,7 +249,7 @@ async fn check_edges(archive: &Archive, span: Span, all: &[Span], state: &List, 
         });
         match archive.state::<List>(MAIN, moment, &offline()).await {
             Ok(restored) if matches!(moment, Moment::Time(_)) => {
-                check_time(&restored, moment, state, book)
+                check_time(&restored, moment, state, book);
             }
             Ok(restored) if is_offered => check_moment(&restored, moment, state),
             Err(ArchiveError::Unavailable { .. }) => {}

@@ -23,11 +23,20 @@ const SCHEMA: &str = "
         id INTEGER PRIMARY KEY, source REFERENCES accounts, ticket UNIQUE, note,
         lot DEFAULT (random()), time DEFAULT (unixepoch('subsec'))
     );
+    CREATE TABLE probes (id INTEGER PRIMARY KEY, value);
     CREATE TABLE migrations (number);
     INSERT INTO migrations VALUES (1);";
 /// It fails only at its end, when its foreign keys are checked.
 const FAILING: &str = "CREATE TABLE broken (n); UPDATE accounts SET balance = 0;
     INSERT INTO transfers (id, source) VALUES (0, 7)";
+/// Writes whose results could depend on what their connection has run before. A copy that has
+/// restarted has run less. The parameter is a size.
+const PROBES: [&str; 3] = [
+    "REPLACE INTO probes VALUES (0, changes() || last_insert_rowid() || ?) RETURNING value",
+    "REPLACE INTO probes VALUES (1, length(zeroblob(?)) || random()) RETURNING value",
+    "WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM r WHERE n < 3)
+        REPLACE INTO probes SELECT 2, length(hex(zeroblob(?))) FROM r RETURNING value",
+];
 const MIGRATIONS_MAX: usize = 6;
 /// Gives a [`Summary`].
 const SUMMARY: &str = "SELECT
@@ -114,6 +123,7 @@ impl Bank {
                 match self.dice.below(12) {
                     0 => self.migrate(database).await,
                     1 => self.shrink(database).await,
+                    2 | 3 => self.probe_connection(database).await,
                     _ => self.transfer(database).await,
                 }
             };
@@ -130,15 +140,21 @@ impl Bank {
         let [source, target, amount] =
             [3, 3, 120].map(|bound| self.dice.below(bound).cast_signed());
         let note = "x".repeat(1 << self.dice.below(14));
-        // The debit comes last, so that a lack of money has to undo the others.
+        // One of the statements may require too much. The debit comes last, so that a lack of money
+        // has to undo the others.
+        let wrong = self.dice.below(20) as usize;
         let statements = |ticket: Option<i64>| {
             let record = "INSERT INTO transfers (id, source, ticket, note) VALUES (?, ?, ?, ?)";
             let change = "UPDATE accounts SET balance = balance + ? WHERE id = ?";
-            vec![
+            let all = [
                 Statement::new(record, params![id, source, ticket, note.clone()]),
                 Statement::new(change, params![amount, target]),
-                Statement::new(change, params![-amount, source]).require_changes(1),
-            ]
+                Statement::new(change, params![-amount, source]),
+            ];
+            let numbered = all.into_iter().enumerate();
+            let required =
+                numbered.map(|(index, one)| one.require_changes(1 + u64::from(index == wrong)));
+            required.collect::<Vec<_>>()
         };
         let outcome = if self.dice.one_in(2) {
             database.transaction(statements(None)).await
@@ -150,7 +166,11 @@ impl Bank {
             database.transact(with_next_ticket).await
         };
         let error = match outcome {
-            Ok(_) => {
+            Ok(applied) => {
+                assert!(
+                    wrong > 2 && applied.reply.len() == 3,
+                    "a transaction gets its own results: {applied:?}"
+                );
                 self.acknowledged.borrow_mut().insert(id);
                 return Ok(());
             }
@@ -159,7 +179,8 @@ impl Bank {
         };
         self.refused.borrow_mut().insert(id);
         match error {
-            Error::Sql(SqlError::Conflict { .. }) => Ok(()),
+            Error::Sql(SqlError::Conflict { index: 0, .. }) => Ok(()),
+            Error::Sql(SqlError::Changes { index, .. }) if index == wrong => Ok(()),
             _ if error.constraint() == Some(ConstraintKind::Check) => Ok(()),
             _ => Err(error),
         }
@@ -180,6 +201,18 @@ impl Bank {
             Err(error) => return Err(error),
         }
         Ok(())
+    }
+
+    /// The simulation compares the replies of all copies.
+    async fn probe_connection(&self, database: &Database) -> Result<(), Error> {
+        let sql = self.dice.pick(&PROBES).unwrap_or_default();
+        let size = self.dice.pick(&[1, 1 << 17]);
+        let is_too_large = sql.starts_with("WITH RECURSIVE") && size > Some(64 << 10);
+        match database.execute(sql, params![size]).await {
+            Err(Error::Sql(SqlError::Limit(_))) if is_too_large => Ok(()),
+            Ok(_) if is_too_large => panic!("a limit holds in each run of a statement: {sql}"),
+            outcome => outcome.map(drop),
+        }
     }
 
     async fn shrink(&self, database: &Database) -> Result<(), Error> {

@@ -76,6 +76,9 @@ impl Book {
             known == item,
             "all clients see one order: {how} has {item:?}, not {known:?}"
         );
+        if let Some(error) = self.refused.borrow().get(&item.id) {
+            panic!("`may_have_applied` is true to its word: {item:?} had failed with: {error}");
+        }
     }
 
     /// Checks the result of a read that began when `floor` was the latest item.
@@ -117,6 +120,13 @@ impl Book {
             Err(error) => {
                 self.check_error(&error);
                 self.refused.borrow_mut().insert(id, error);
+                let seen = self
+                    .seen
+                    .borrow()
+                    .values()
+                    .map(|(item, _)| *item)
+                    .rfind(|item| item.id == id);
+                seen.inspect(|item| self.see(*item, "an earlier call"));
             }
         }
     }
@@ -149,9 +159,6 @@ impl Book {
                 ids.insert(item.id),
                 "commands count once: {item:?} is the second"
             );
-            if let Some(error) = self.refused.borrow().get(&item.id) {
-                panic!("`may_have_applied` is true to its word: {item:?} had failed with: {error}");
-            }
         }
     }
 
@@ -172,8 +179,8 @@ impl Book {
     pub(crate) fn inherited<'a>(&self, list: &'a List) -> &'a [Item] {
         let sent = self.sent.borrow();
         let is_foreign = |item: &Item| !sent.contains_key(&item.id);
-        let last = list.items.iter().rposition(is_foreign);
-        &list.items[..last.map_or(0, |place| place + 1)]
+        let place = list.items.iter().rposition(is_foreign);
+        &list.items[..place.map_or(0, |place| place + 1)]
     }
 
     /// Returns `true` if these items are the whole log, as far as anybody has seen it.

@@ -7,20 +7,22 @@ use std::sync::Mutex;
 use quorate::simulation::internals::PHASES;
 use quorate_runtime_sim::store::UPLOADS;
 
-const WITHOUT_ARCHIVE: [&str; 8] = [
+const WITHOUT_ARCHIVE: [&str; 9] = [
     "a call meets a full disk",
+    "a call meets an overload",
     "a client is told that its log is gone",
     "a failover after the faults",
+    "a host is drained",
     "a host is removed",
     "a log is replaced",
     "a migration fails",
     "a restore is cancelled",
-    "a call meets an overload",
 ];
-const WITH_ARCHIVE: [&str; 4] = [
+const WITH_ARCHIVE: [&str; 5] = [
     "a cluster is restored",
     "a command is undone",
     "a dropped log is restored",
+    "a moment of an earlier log is restored",
     "the archive has a gap",
 ];
 
@@ -59,5 +61,5 @@ fn required(has_archive: bool) -> Vec<String> {
         return [&WITH_ARCHIVE.map(str::to_owned)[..], &uploads].concat();
     }
     let states = WITHOUT_ARCHIVE.map(str::to_owned);
-    [states, PHASES.map(fault_in), PHASES.map(order_in)].concat()
+    [&states[..], &PHASES.map(fault_in), &PHASES.map(order_in)].concat()
 }

@@ -10,6 +10,7 @@
 //! | `clients.rs` | writers, readers, feeds and watches |
 //! | `fences.rs`, `led.rs` | leaders, their fences and their tasks |
 //! | `operator.rs` | orders that keep the state of each log |
+//! | `leftovers.rs` | the catalog and the files of each host at the end |
 //! | `restores.rs`, `tenants.rs` | orders that give a name another log, and the checks of those logs |
 //! | `bank.rs` | a tenant on SQLite |
 //! | `afterwards.rs` | orders and a failover after the faults |
@@ -30,6 +31,7 @@ mod disaster;
 mod errors;
 mod fences;
 mod led;
+mod leftovers;
 mod operator;
 mod restores;
 mod scene;

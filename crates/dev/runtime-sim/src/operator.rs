@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate::simulation::elapsed;
-use quorate::simulation::internals::{phase_of, reach};
+use quorate::simulation::internals::{phase_of, reach, root};
 use quorate::{Cluster, ClusterError, NodeId, ReadCopies};
 use quorate_cluster::{HostState, Log};
 use tokio::time::sleep;
@@ -32,6 +32,15 @@ pub(crate) struct Operator {
 }
 
 impl Operator {
+    pub(crate) fn new(cluster: Cluster, shared: &Rc<Shared>) -> Self {
+        Self {
+            cluster,
+            backup: root().join("backup"),
+            shared: Rc::clone(shared),
+            dice: Rc::clone(&shared.dice),
+        }
+    }
+
     pub(crate) async fn run(self) {
         let mut subjects = ORDERS.to_vec();
         subjects.retain(|subject| self.dice.has(*subject));
@@ -47,7 +56,7 @@ impl Operator {
             sleep(self.dice.millis(2000 * self.shared.hosts)).await;
             if self.is_on_duty() {
                 let _busy = Rc::clone(&self.shared.busy);
-                self.change_tenant().await;
+                self.change_any_tenant().await;
             }
         }
     }

@@ -6,6 +6,8 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use quorate::archive::{ArchiveError, Moment, Restore};
+use quorate::core::Timestamp;
+use quorate::simulation::elapsed;
 use quorate::simulation::internals::{has_older_catalog, reach};
 use quorate::{Applied, Client, Cluster, ClusterError, LogSpec, Position, ReadLevel, StateMachine};
 use quorate_runtime_sim::list::{Item, List};
@@ -15,6 +17,9 @@ use crate::book::Book;
 use crate::operator::Operator;
 use crate::scene::{KIND, MAIN};
 use crate::tenants::{Base, Expected, Tenant, history_of};
+
+/// Number of the tenants that a run gets under faults.
+const TENANTS_MAX: usize = 5;
 
 /// A log, and what its clients have seen.
 struct Source<'a> {
@@ -60,24 +65,32 @@ impl Operator {
     }
 
     /// Gives some orders to a tenant that no other operator works on.
-    pub(crate) async fn change_tenant(&self) -> Option<()> {
+    pub(crate) async fn change_any_tenant(&self) -> Option<()> {
         let mut idle = self.shared.tenants.all();
+        let may_add = idle.len() < TENANTS_MAX;
         idle.retain(|tenant| tenant.is_certain() && !tenant.is_taken.get());
-        let add = || self.shared.tenants.add(self.shared.book.counter());
+        let add = || may_add.then(|| self.shared.tenants.add(self.shared.book.counter()));
         let tenant = self.dice.pick(&idle).or_else(add)?;
+        self.change_tenant(&tenant, 2 + self.dice.below(3)).await
+    }
+
+    /// Gives so many orders to a tenant, unless the outcome of one is unknown.
+    pub(crate) async fn change_tenant(&self, tenant: &Tenant, orders: u64) -> Option<()> {
         // If this process ends, the tenant stays taken.
         tenant.is_taken.set(true);
-        for _ in 0..2 + self.dice.below(3) {
+        for _ in 0..orders {
             let present = tenant.expected.borrow()[0].clone();
             match present {
-                Expected::Log(Some(history), _) => self.end(&tenant, tenant.book(history)).await,
-                _ => self.begin(&tenant).await,
+                Expected::Log(Some(history), _) => self.end(tenant, tenant.book(history)).await,
+                _ => self.begin(tenant).await,
             };
             if !tenant.is_certain() {
                 return None;
             }
             // Some orders meet a log that has only just been created.
-            sleep(self.dice.millis(2000) * self.dice.below(3).min(1) as u32).await;
+            if !self.dice.one_in(3) {
+                sleep(self.dice.millis(2000)).await;
+            }
         }
         tenant.is_taken.set(false);
         Some(())
@@ -87,22 +100,28 @@ impl Operator {
     async fn begin(&self, tenant: &Tenant) -> Option<()> {
         let name = &tenant.name;
         let spec = LogSpec::new(self.dice.policy());
-        let dropped = tenant.dropped.borrow().clone();
-        match (self.dice.below(6), dropped) {
-            (0, _) => {
+        let has_archive = self.shared.archives.is_some();
+        let dropped = tenant.dropped.borrow().clone().filter(|_| has_archive);
+        let past = self.dice.pick(&tenant.past.borrow());
+        match (self.dice.below(8), dropped, past) {
+            (0, ..) => {
                 let base = Base::Items(self.back_up(&self.main_log()).await?);
                 let restored = self.cluster.restore::<List>(name, spec, &self.backup);
                 self.order(tenant, base, restored).await?;
             }
-            (1, _) if self.shared.archives.is_some() => {
+            (1, ..) if has_archive => {
                 let (base, moment) = self.draw_moment(&self.main_log()).await?;
                 let restore = Restore::log(MAIN).at(moment).named(name);
-                let restored = self.restore_from(name, restore);
-                self.order(tenant, base, restored).await?;
+                self.restore_from(tenant, base, restore).await?;
             }
-            (2..5, Some(book)) if self.shared.archives.is_some() => {
-                let restored = self.restore_from(name, Restore::log(name));
-                self.order(tenant, Base::Dropped(book), restored).await?;
+            (2..5, _, Some((base, moment))) => {
+                self.restore_from(tenant, base, Restore::log(name).at(moment))
+                    .await?;
+                reach("a moment of an earlier log is restored");
+            }
+            (2..7, Some(book), _) => {
+                self.restore_from(tenant, Base::Dropped(book), Restore::log(name))
+                    .await?;
                 reach("a dropped log is restored");
             }
             _ => {
@@ -116,16 +135,19 @@ impl Operator {
     /// Drops or replaces the log of a name.
     async fn end(&self, tenant: &Tenant, book: Rc<Book>) -> Option<()> {
         let name = &tenant.name;
-        let spec = LogSpec::new(self.dice.policy());
         let own = Source { name, book };
-        let next = match self.dice.below(6) {
-            0 | 1 => return self.drop_log(tenant, own.book).await,
-            2 => return self.take_name_again(tenant).await,
-            3 | 4 if self.shared.archives.is_some() => {
-                let (base, moment) = self.draw_moment(&own).await?;
+        // This read also shows the commands whose answers are lost, before their log ends.
+        let moment = self.draw_moment(&own).await;
+        let moment = moment.filter(|_| self.shared.archives.is_some());
+        tenant.past.borrow_mut().extend(moment.clone());
+        let earlier = self.dice.pick(&tenant.past.borrow());
+        let next = match (self.dice.below(7), moment, earlier) {
+            (0..3, ..) => return self.drop_log(tenant, own.book).await,
+            (3, ..) if self.dice.one_in(2) => return self.take_name_again(tenant).await,
+            (4, Some((base, moment)), _) | (5, _, Some((base, moment))) => {
                 own.book.may_end.set(true);
-                let restored = self.restore_from(name, Restore::log(name).at(moment).replacing());
-                let next = self.order(tenant, base, restored).await?;
+                let restore = Restore::log(name).at(moment).replacing();
+                let next = self.restore_from(tenant, base, restore).await?;
                 reach("a command is undone");
                 next
             }
@@ -134,6 +156,7 @@ impl Operator {
                 let source = if self.dice.one_in(3) { &main } else { &own };
                 let base = Base::Items(self.back_up(source).await?);
                 own.book.may_end.set(true);
+                let spec = LogSpec::new(self.dice.policy());
                 let restored = self
                     .cluster
                     .restore_replacing::<List>(name, spec, &self.backup);
@@ -142,13 +165,7 @@ impl Operator {
         };
         reach("a log is replaced");
         own.book.is_replaced.set(!self.shared.is_careless.get());
-        let used = own.book.latest().index;
-        let first = next.query(&0).await.ok()?.position.0;
-        assert!(
-            first > used + (1 << 32),
-            "a replacing log begins far above the former: {first} follows {used}"
-        );
-        Some(())
+        check_begins_above(&next, own.book.latest().index).await
     }
 
     /// Calls that find the name taken have to leave its log alone.
@@ -185,27 +202,48 @@ impl Operator {
         let recent = &own[own.len().saturating_sub(1 << self.dice.below(6))..];
         let item = self.dice.pick(recent)?;
         list.items.truncate(item.length);
-        Some((Base::Items(list.items), Moment::Index(Position(item.index))))
+        let time = Moment::Time(Timestamp(list.times[item.length - 1]));
+        let moment = match self.dice.below(2) {
+            0 if source.name == MAIN => Moment::Index(Position(item.index)),
+            // Several logs of one name can have an index.
+            _ => format!("{}@{time}", item.index)
+                .parse()
+                .expect("it is a moment"),
+        };
+        Some((Base::Items(list.items), moment))
     }
 
     async fn restore_from(
         &self,
-        name: &str,
+        tenant: &Tenant,
+        base: Base,
         restore: Restore,
-    ) -> Result<Client<List>, ClusterError> {
-        let archives = self.shared.archives.as_ref().expect("the run has one");
-        match self
-            .cluster
-            .restore_from(&archives.for_uploads, restore)
-            .await
-        {
-            Ok(_) => self.cluster.log(name).await.or(Err(ClusterError::Unknown)),
-            Err(ArchiveError::Cluster(error)) => Err(error),
-            Err(error @ (ArchiveError::Damaged(_) | ArchiveError::State(_))) => {
-                panic!("a sound archive can be read: {error}")
+    ) -> Option<Client<List>> {
+        let archives = self.shared.archives.as_ref()?;
+        let archive = &archives.for_uploads;
+        let restored = async {
+            match self.cluster.restore_from(archive, restore).await {
+                Ok(_) => self
+                    .cluster
+                    .log(&tenant.name)
+                    .await
+                    .or(Err(ClusterError::Unknown)),
+                Err(ArchiveError::Cluster(error)) => Err(error),
+                Err(error @ (ArchiveError::Damaged(_) | ArchiveError::State(_))) => {
+                    panic!("a sound archive can be read: {error}")
+                }
+                Err(error) => Err(ClusterError::Refused(error.to_string())),
             }
-            Err(error) => Err(ClusterError::Refused(error.to_string())),
+        };
+        let log = self.order(tenant, base, restored).await?;
+        // Under faults, the archive may never have learned of a log that was dropped soon.
+        // Nor does it know one that has expired.
+        if tenant.since > self.shared.orders_until.get()
+            && elapsed() < tenant.since + archives.window
+        {
+            check_begins_above(&log, tenant.used_before(history_of(&log))).await;
         }
+        Some(log)
     }
 
     async fn drop_log(&self, tenant: &Tenant, book: Rc<Book>) -> Option<()> {
@@ -260,6 +298,15 @@ impl Operator {
         tenant.expected.replace(vec![known]);
         Some(log)
     }
+}
+
+async fn check_begins_above(log: &Client<List>, used: u64) -> Option<()> {
+    let first = log.query(&0).await.ok()?.position.0;
+    assert!(
+        first > used + (1 << 32),
+        "a restored log begins far above the former ones: {first} follows {used}"
+    );
+    Some(())
 }
 
 /// A host that is cut off from the catalog's leader cannot get the catalog. Its peers tell it which

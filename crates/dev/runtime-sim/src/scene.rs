@@ -4,10 +4,11 @@ use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use quorate::simulation::internals::{pausable, root};
+use quorate::simulation::internals::{own_id, pausable, root};
 use quorate::simulation::{Outcome, SimulatedHost, Simulation};
 use quorate::{
-    Client, ClientConfig, Cluster, ClusterClient, ClusterConfig, LogSpec, Policy, SessionConfig,
+    Client, ClientConfig, Cluster, ClusterClient, ClusterConfig, ClusterError, ErrorKind, LogSpec,
+    Policy, SessionConfig,
 };
 use quorate_runtime_sim::fragile::Fragile;
 use quorate_runtime_sim::list::List;
@@ -15,7 +16,6 @@ use quorate_sqlite::Sqlite;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::afterwards;
 use crate::archives::Archives;
 use crate::bank::Bank;
 use crate::book::Book;
@@ -28,6 +28,7 @@ use crate::led::LedTasks;
 use crate::operator::{Operator, undo_impossible_goals};
 use crate::stopping::Stopping;
 use crate::tenants::{Tenants, visit};
+use crate::{afterwards, leftovers};
 
 pub(crate) const MAIN: &str = "main";
 pub(crate) const KIND: &str = "list";
@@ -40,7 +41,7 @@ pub(crate) struct Shared {
     pub(crate) hosts: u64,
     /// Number of the machine that is no host.
     pub(crate) client: Cell<u64>,
-    /// First policy of the main log.
+    /// Policy with which the hosts create the main log.
     pub(crate) policy: Policy,
     /// Commands have less than two to the power of this many bytes.
     pub(crate) size_bits: u64,
@@ -58,6 +59,8 @@ pub(crate) struct Shared {
     /// is cut off may then take writes for a log that was replaced.
     pub(crate) is_careless: Cell<bool>,
     pub(crate) disaster: RefCell<Option<Rc<Disaster>>>,
+    /// `true` once the main log has a policy that loses no write.
+    is_open: Cell<bool>,
     running: RefCell<Vec<Weak<Cluster>>>,
     led_tasks: LedTasks,
     stopping: Rc<Stopping>,
@@ -91,6 +94,7 @@ impl Shared {
             size_bits: [8, 11, 16][dice.below(3) as usize],
             book: Book::new(Rc::default()),
             tenants: Tenants::default(),
+            is_open: Cell::default(),
             bank: (dice.has(Subject::Sqlite) && dice.one_in(2)).then(|| Bank::new(&dice)),
             archives: has_archive.then(|| Archives::draw(&dice).into()),
             fences: Fences::default(),
@@ -114,7 +118,15 @@ impl Shared {
 
     pub(crate) fn start_hosts(self: &Rc<Self>, world: &mut Simulation, count: u64) {
         let this = Rc::clone(self);
-        world.start(count, async move |host| this.host(host).await);
+        world.start(count, async move |host| {
+            let is_leaving = |error: &ClusterError| {
+                error.kind() == ErrorKind::Stopped && LEAVING.get() == Some(own_id())
+            };
+            match this.host(host).await {
+                Err(error) if error.downcast_ref().is_some_and(is_leaving) => Ok(()),
+                outcome => outcome,
+            }
+        });
     }
 
     fn configure(&self, mut config: ClusterConfig) -> ClusterConfig {
@@ -146,6 +158,9 @@ impl Shared {
         if let Some(disaster) = disaster {
             return disaster.on_host(&cluster, self).await;
         }
+        while !self.is_open.get() {
+            sleep(SECOND / 10).await;
+        }
         let client = loop {
             match cluster
                 .create::<List>(MAIN, LogSpec::new(self.policy))
@@ -158,12 +173,7 @@ impl Shared {
             sleep(SECOND / 10).await;
         };
         let name = format!("host-{}", host.id());
-        let operator = Operator {
-            cluster: cluster.clone(),
-            backup: host.dir().join("backup"),
-            shared: Rc::clone(self),
-            dice: Rc::clone(&self.dice),
-        };
+        let operator = Operator::new(cluster.clone(), self);
         let mut tasks = JoinSet::new();
         tasks.spawn_local(pausable(self.callers(&name, client).run()));
         tasks.spawn_local(pausable(operator.run()));
@@ -212,7 +222,13 @@ pub(crate) fn run(world: &mut Simulation, has_archive: bool) {
     if fills_disks {
         world.allow_full_disks();
     }
+    // Otherwise all hosts create the main log at once.
+    let begins_weak = world.random(4) == 0;
+    shared.is_open.set(!begins_weak);
     shared.start_hosts(world, shared.hosts);
+    if begins_weak {
+        found_with_weak_policy(world, &shared);
+    }
     let of_client = Rc::clone(&shared);
     let client = world.client(async move |config| of_client.client(config).await);
     shared.client.set(client);
@@ -224,7 +240,9 @@ pub(crate) fn run(world: &mut Simulation, has_archive: bool) {
             afterwards::check_goals(world, &shared);
             afterwards::check_failover(world, &shared);
         }
+        2 if shared.hosts > 3 && world.random(2) == 0 => afterwards::check_drain(world, &shared),
         2 => afterwards::exchange_host(world, &shared),
+        3 | 4 if has_archive || ending == 4 => afterwards::change_tenant(world, &shared),
         _ => {}
     }
     check_end(world, &shared);
@@ -233,6 +251,24 @@ pub(crate) fn run(world: &mut Simulation, has_archive: bool) {
         Some(archives) if ending > 3 => disaster::run(world, &shared, archives),
         _ => {}
     }
+}
+
+/// Founds the main log with a policy that can lose writes, of which nothing may be left afterwards.
+fn found_with_weak_policy(world: &mut Simulation, shared: &Shared) {
+    let weak = [
+        "primary-backup/push/one/local",
+        "primary-backup/push/none/local",
+    ];
+    let weak = weak[world.random(2) as usize];
+    let policy = shared.policy;
+    world.on(1, async move |cluster| {
+        cluster
+            .create::<List>(MAIN, LogSpec::new(weak.parse()?))
+            .await?;
+        Ok(cluster.set_policy(MAIN, policy).await?)
+    });
+    world.settle();
+    shared.is_open.set(true);
 }
 
 fn run_faults(world: &mut Simulation, shared: &Rc<Shared>) {
@@ -298,6 +334,9 @@ fn check_end(world: &mut Simulation, shared: &Rc<Shared>) {
         );
         world.wait(SECOND / 10);
     }
+    let mut hosts: Vec<_> = (1..=shared.hosts).collect();
+    hosts.retain(|host| Some(*host) != LEAVING.get());
+    leftovers::check(world, &hosts);
     if let Some(archives) = shared.archives.clone() {
         let book = Rc::clone(book);
         world.on(1, async move |cluster| {

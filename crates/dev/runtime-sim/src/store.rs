@@ -41,6 +41,8 @@ pub struct Faults {
     until: Duration,
     /// End of the outage, in which all requests fail.
     pub down_until: Duration,
+    /// End of the time in which it takes only the list of logs.
+    pub starved_until: Duration,
     pub requests: u64,
     pub puts: u64,
     /// Time that each request takes, instead of a random one.
@@ -59,6 +61,7 @@ impl FaultyStore {
             rng: Rng::new(seed),
             until: Duration::ZERO,
             down_until: Duration::ZERO,
+            starved_until: Duration::ZERO,
             requests: 0,
             puts: 0,
             delay: None,
@@ -154,7 +157,9 @@ impl ObjectStore for FaultyStore {
             begin_phase(phase);
         }
         let refused = self.faults().refused_puts;
-        if refused.is_some_and(|part| path.as_ref().contains(part)) {
+        let is_starved =
+            elapsed() < self.faults().starved_until && !path.as_ref().contains("logs-");
+        if is_starved || refused.is_some_and(|part| path.as_ref().contains(part)) {
             return self.request(async { Err(failure("denied")) }).await;
         }
         self.send(payload.content_length()).await?;

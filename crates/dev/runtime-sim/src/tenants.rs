@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use quorate::archive::Moment;
 use quorate::node::HistoryId;
-use quorate::simulation::Outcome;
+use quorate::simulation::{Outcome, elapsed};
 use quorate::{Client, Cluster, ClusterError, ErrorKind, ReadLevel};
 use quorate_runtime_sim::list::{Item, List};
 use tokio::time::sleep;
@@ -15,9 +16,6 @@ use crate::book::Book;
 use crate::clients::Callers;
 use crate::errors::check_kind;
 use crate::scene::Shared;
-
-/// Number of the tenants of a run.
-const TENANTS_MAX: usize = 5;
 
 /// What a name may stand for, by the outcomes of its orders.
 #[derive(Clone)]
@@ -46,10 +44,14 @@ impl Base {
 /// One name, and all logs that have had it.
 pub(crate) struct Tenant {
     pub(crate) name: String,
+    /// Time of its first order.
+    pub(crate) since: Duration,
     /// The last is the goal of the last order. There are several while an outcome is not known.
     pub(crate) expected: RefCell<Vec<Expected>>,
     /// `true` while an operator works on it.
     pub(crate) is_taken: Cell<bool>,
+    /// Moments of all its logs, each with the state at it.
+    pub(crate) past: RefCell<Vec<(Base, Moment)>>,
     /// The log that was dropped last.
     pub(crate) dropped: RefCell<Option<Rc<Book>>>,
     books: RefCell<BTreeMap<HistoryId, Rc<Book>>>,
@@ -62,6 +64,16 @@ impl Tenant {
         let mut books = self.books.borrow_mut();
         let book = books.entry(history);
         Rc::clone(book.or_insert_with(|| Book::new(Rc::clone(&self.sent))))
+    }
+
+    /// Returns the highest index of an item that anybody has seen in a log other than this one.
+    pub(crate) fn used_before(&self, history: HistoryId) -> u64 {
+        let books = self.books.borrow();
+        let others = books.iter().filter(|(other, _)| **other != history);
+        others
+            .map(|(_, book)| book.latest().index)
+            .max()
+            .unwrap_or(0)
     }
 
     /// Returns `true` if no order is under way, and the outcomes of all are known.
@@ -114,19 +126,21 @@ impl Tenants {
         self.0.borrow().clone()
     }
 
-    /// Adds a name that has no log yet, unless there are enough.
-    pub(crate) fn add(&self, sent: Rc<Cell<u64>>) -> Option<Rc<Tenant>> {
+    /// Adds a name that has no log yet.
+    pub(crate) fn add(&self, sent: Rc<Cell<u64>>) -> Rc<Tenant> {
         let mut all = self.0.borrow_mut();
         let tenant = Rc::new(Tenant {
-            name: (all.len() < TENANTS_MAX).then(|| format!("tenant-{}", all.len()))?,
+            name: format!("tenant-{}", all.len()),
             expected: vec![Expected::Nothing].into(),
+            since: elapsed(),
             is_taken: Cell::new(false),
+            past: RefCell::default(),
             dropped: RefCell::default(),
             books: RefCell::default(),
             sent,
         });
         all.push(Rc::clone(&tenant));
-        Some(tenant)
+        tenant
     }
 
     pub(crate) async fn check(&self, cluster: &Cluster) -> Outcome {

@@ -299,7 +299,7 @@ mod tests {
     fn write_with_fixed_time(file: &Path, text: &str) {
         fs::write(file, text).unwrap();
         let file = File::options().write(true).open(file).unwrap();
-        file.set_modified(UNIX_EPOCH + Duration::from_secs(9))
+        file.set_modified(std::time::UNIX_EPOCH + Duration::from_secs(9))
             .unwrap();
     }
 

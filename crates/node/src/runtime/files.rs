@@ -184,7 +184,7 @@ fn open_alone(path: &Path) -> io::Result<File> {
     let mut options = File::options();
     options.write(true).create(true).mode(0o600);
     // In a simulation, the other writer needs this thread.
-    let operation = if super::threads::is_simulated() {
+    let operation = if is_simulated() {
         FlockOperation::NonBlockingLockExclusive
     } else {
         FlockOperation::LockExclusive

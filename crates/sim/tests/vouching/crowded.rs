@@ -61,6 +61,18 @@ fn a_follower_that_reads_learns_of_each_commit_at_once() {
     }
 }
 
+#[test]
+fn a_follower_that_gets_a_watch_asks_for_the_commit_that_it_lacks() {
+    for policy in ALL {
+        let mut hosts = written_to(policy, 0, 1, 1);
+        hosts.all[0].write();
+        hosts.pass(5);
+        assert_eq!(counts(&hosts.all), [11, 10, 10]);
+        hosts.all[1].watch();
+        hosts.within(3, |hosts| counts(hosts)[1] == 11);
+    }
+}
+
 /// The leader tells a follower only of commits that it has confirmed, so it takes two notices here.
 #[test]
 fn a_slow_follower_learns_at_once_of_its_own_command_behind_another() {

@@ -240,6 +240,16 @@ impl Host {
         self.replica().status().leader
     }
 
+    /// Lets somebody watch its state from now on.
+    pub(super) fn watch(&mut self) {
+        self.engine.note_surroundings(None, true);
+        let accepting = self.engine.accepting(&self.outside);
+        let turned = self
+            .engine
+            .turn(accepting, &mut self.inputs, &mut self.outside);
+        turned.expect("the copy goes on");
+    }
+
     pub(super) fn ask(&mut self, request: Request) {
         self.inputs.requests.push(request);
     }

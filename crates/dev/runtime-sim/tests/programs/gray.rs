@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use quorate::simulation::simulate;
 use quorate::{
-    Cluster, ClusterConfig, ErrorKind, Finding, LogSpec, NodeId, ReadLevel, SessionConfig,
+    Cluster, ClusterConfig, ClusterError, ErrorKind, Finding, LogSpec, NodeId, ReadLevel,
+    SessionConfig,
 };
 use quorate_cluster::Step;
 use quorate_runtime_sim::gray::{Fault, Scene};
@@ -259,5 +260,32 @@ fn a_late_host_refuses_calls_without_effect_and_still_takes_orders() {
             }
             Ok(())
         });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn an_order_that_the_catalog_has_stored_without_a_quorum_is_unknown() {
+    simulate([0], |world| {
+        world.start(3, async |host| {
+            host.start(|config| config).await?;
+            Ok(())
+        });
+        let leader = world.health(1).unwrap().catalog.leader.unwrap().get();
+        let order = async |cluster: Cluster| Ok(cluster.set_catalog_voters(3).await);
+        // This opens the session, without which no order is sent.
+        world.on(leader, order).unwrap();
+        world.isolate(leader);
+        let outcome = world.on(leader, order);
+        assert!(matches!(outcome, Err(ClusterError::Unknown)), "{outcome:?}");
+        // By now it knows that it leads no more, and sends the order to nobody.
+        let outcome = world.on(leader, order);
+        assert!(
+            matches!(outcome, Err(ClusterError::TimedOut(_))),
+            "{outcome:?}"
+        );
     });
 }
