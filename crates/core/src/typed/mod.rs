@@ -290,11 +290,8 @@ impl<T: TypedStateMachine> StateMachine for T {
     }
 
     fn state_as_cbor(&self) -> Option<Vec<u8>> {
-        Some(
-            encoding::to_cbor(self)
-                .ok()?
-                .split_off(encoding::CBOR.len()),
-        )
+        let mut marked = encoding::to_cbor(self).ok()?;
+        Some(marked.split_off(encoding::CBOR.len()))
     }
 }
 

@@ -84,7 +84,7 @@ impl Format {
         let mut checksum = 0;
         while !part.is_empty() {
             checksum = crc32c::crc32c_append(checksum, &part);
-            part = read_up_to(&mut reader, PIECE_BYTES.get() as u64)?;
+            part = read_up_to(&mut reader, PIECE_BYTES.get_u64())?;
         }
         let mut file = reader.into_inner();
         if read_up_to(&mut file, 4)? != checksum.to_le_bytes()[..] {
@@ -269,8 +269,7 @@ impl BackupFile {
         let mut reader = BACKUP.open(path)?;
         let first = read_up_to(&mut reader, HEAD_BYTES_MAX)?;
         let (head, rest) = Self::decode(&first).ok_or_else(|| invalid(LATER))?;
-        let later =
-            std::iter::repeat_with(move || read_up_to(&mut reader, PIECE_BYTES.get() as u64));
+        let later = std::iter::repeat_with(move || read_up_to(&mut reader, PIECE_BYTES.get_u64()));
         let body = std::iter::once(Ok(first.slice_ref(rest))).chain(later);
         Ok((
             head,

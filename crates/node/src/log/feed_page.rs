@@ -26,7 +26,7 @@ impl FeedPage {
         store: &SnapshotStore<AnyDisk>,
         from: Position,
     ) -> Self {
-        if let Some(found) = replica.applied_commands(from, PAGE_BYTES.bytes()) {
+        if let Some(found) = replica.applied_commands(from, PAGE_BYTES.get_u64()) {
             return Self::Log(found);
         }
         let stored = replica.stored_commands(from);

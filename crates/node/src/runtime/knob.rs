@@ -29,9 +29,8 @@ impl Knob {
         self.usual
     }
 
-    /// Returns the same as a size of a file or an object.
     #[inline]
-    pub(crate) fn bytes(self) -> u64 {
+    pub(crate) fn get_u64(self) -> u64 {
         self.get() as u64
     }
 }

@@ -169,7 +169,7 @@ impl SimulatedHost {
 
 /// Draws the sizes and limits that are settings. Commands then have at most [`COMMAND_BYTES_MAX`].
 fn turn_knobs(config: &mut NodeConfig) {
-    let knob = |name, usual: u64, least| Knob::new(name, usual as usize, least).bytes();
+    let knob = |name, usual: u64, least| Knob::new(name, usual as usize, least).get_u64();
     let replica = &mut config.replica;
     replica.command_bytes_max = COMMAND_BYTES_MAX;
     replica.chunk_bytes = knob("chunk of a sent snapshot", COMMAND_BYTES_MAX, 256) as u32;

@@ -107,7 +107,7 @@ impl<'a> Batch<'a> {
 
     /// Returns the bytes that may be read ahead for one log.
     pub(super) fn read_ahead_bytes(&self) -> u64 {
-        ahead::BYTES_MAX.bytes() / self.at_once.load(Ordering::Relaxed)
+        ahead::BYTES_MAX.get_u64() / self.at_once.load(Ordering::Relaxed)
     }
 
     pub(super) fn on_object(&self, log: &str, bytes: usize) {

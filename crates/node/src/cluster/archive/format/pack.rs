@@ -130,7 +130,7 @@ impl Pack {
     async fn read(self, store: Store, cluster: u64) -> Result<Vec<(Key, Packed)>> {
         let path = Arc::new(self.path(cluster));
         let index_bytes = HEAD_BYTES as u64 + self.pieces * ENTRY_BYTES as u64;
-        let wanted = if self.bytes <= SMALL_BYTES.bytes() {
+        let wanted = if self.bytes <= SMALL_BYTES.get_u64() {
             self.bytes
         } else {
             index_bytes.min(self.bytes)

@@ -55,7 +55,7 @@ impl Uplink {
 
     /// Returns the size from which on the next object should begin.
     pub(crate) fn object_bytes(&self) -> u64 {
-        self.load.borrow().limit.min(OBJECT_BYTES.bytes())
+        self.load.borrow().limit.min(OBJECT_BYTES.get_u64())
     }
 
     pub(crate) async fn put(

@@ -84,7 +84,7 @@ impl Search {
         let requests: Vec<_> = wanted
             .map(|piece| history.request(archive, piece))
             .collect();
-        let mut fetched = ReadAhead::new(ahead::BYTES_MAX.bytes(), requests.into_iter());
+        let mut fetched = ReadAhead::new(ahead::BYTES_MAX.get_u64(), requests.into_iter());
         for object in objects {
             self.check_gap(last, object.start())?;
             if is_wanted(&object) {

@@ -210,7 +210,7 @@ impl Source {
                 self.cluster,
                 needed,
                 &is_wanted,
-                ahead::BYTES_MAX.bytes(),
+                ahead::BYTES_MAX.get_u64(),
             )
             .await?;
         Ok(packs)

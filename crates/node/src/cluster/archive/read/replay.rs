@@ -185,7 +185,7 @@ impl Replay<'_> {
             let store = store.clone();
             let path = part.path(folder);
             (
-                OBJECT_BYTES.bytes(),
+                OBJECT_BYTES.get_u64(),
                 boxed(async move { store.get(&path).await }),
             )
         });
@@ -230,7 +230,7 @@ impl Download {
             .transpose()?;
         let mut failure = None;
         let rest = std::iter::from_fn(|| {
-            let chunk = read_up_to(file.as_mut()?, PIECE_BYTES.get() as u64);
+            let chunk = read_up_to(file.as_mut()?, PIECE_BYTES.get_u64());
             chunk.map_err(|error| failure = Some(error)).ok()
         });
         let chunks = [self.first.clone()].into_iter().chain(rest);

@@ -1,5 +1,8 @@
 //! The check of an archive.
 
+use object_store::path::Path;
+use tokio::time::{Instant, sleep};
+
 use super::history::{CUT_SHORT, Histories, History};
 use super::replay::{Failure, Replay};
 use super::{Offline, Source};
@@ -13,8 +16,6 @@ use crate::archive::moment::{before, wall_time};
 use crate::archive::waiting::LIST_EVERY;
 use crate::archive::{Archive, LogReport, Moment, Point, Result};
 use crate::runtime::tasks::{boxed, spawn_blocking};
-use object_store::path::Path;
-use tokio::time::{Instant, sleep};
 
 impl Archive {
     /// Restores all logs in the store, or those of the [chosen cluster](Self::of_cluster), and keeps

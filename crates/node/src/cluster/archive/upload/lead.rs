@@ -185,8 +185,9 @@ impl Lead {
     fn record(&self, replica: Replica<'_>, files: &Files) {
         let applied = replica.applied();
         let mut state = lock(&self.state);
-        let earliest =
-            || Position(applied.0.saturating_sub(OVERLAP.bytes())).max(replica.status().compacted);
+        let earliest = || {
+            Position(applied.0.saturating_sub(OVERLAP.get_u64())).max(replica.status().compacted)
+        };
         let mut last = state.applied.map_or_else(earliest, |(last, _)| last);
         if state.applied.is_some() && last == applied {
             return;
@@ -231,7 +232,7 @@ impl Lead {
     /// Returns `true` if the next piece must not wait, or is too large for a pack.
     pub(super) fn needs_own_piece(&self) -> bool {
         let state = lock(&self.state);
-        self.is_urgent(&state) || state.tail.bytes > 2 * PACKED_BYTES_MAX.bytes()
+        self.is_urgent(&state) || state.tail.bytes > 2 * PACKED_BYTES_MAX.get_u64()
     }
 
     /// Returns the time of the next piece. `None` while all entries are archived.

@@ -108,7 +108,7 @@ impl Archiver {
             driver: OnceLock::new(),
             leads: Mutex::default(),
             witnessed: Mutex::default(),
-            piece_bytes: OBJECT_BYTES.bytes().min(budget / 8 / REQUESTS_MAX as u64),
+            piece_bytes: OBJECT_BYTES.get_u64().min(budget / 8 / REQUESTS_MAX as u64),
             memory: Semaphore::new(memory).into(),
             requests: Semaphore::new(REQUESTS_MAX),
             uplink: Uplink::new().into(),

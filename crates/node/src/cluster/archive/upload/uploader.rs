@@ -292,13 +292,13 @@ impl Uploader {
                 return Ok(false);
             };
             let (object, piece) = self
-                .fill(piece, cursor.series, end, &look, PACKED_BYTES_MAX.bytes())
+                .fill(piece, cursor.series, end, &look, PACKED_BYTES_MAX.get_u64())
                 .await?;
             let body = Bytes::from(piece.encode().concat());
             let memory = Arc::clone(&self.archiver.packer.memory);
             let memory = memory.try_acquire_many_owned((body.len() + size_of::<Kept>()) as u32);
             let is_small = object.last.position == look.last.position
-                && piece.entries.weight() <= PACKED_BYTES_MAX.bytes();
+                && piece.entries.weight() <= PACKED_BYTES_MAX.get_u64();
             let (Ok(memory), Some(own), true) = (memory, cursor.last, is_small) else {
                 return Ok(false);
             };
@@ -479,8 +479,8 @@ impl Uploader {
         let version = self.lead.node.handle.version.load(Ordering::Relaxed);
         let is_outdated = |object: Object| {
             let base = object.base().unwrap_or_default();
-            let bytes = u64::from(base.parts) * OBJECT_BYTES.bytes() + object.bytes;
-            cursor.bytes > bytes.max(PIECE_BYTES_MIN.bytes())
+            let bytes = u64::from(base.parts) * OBJECT_BYTES.get_u64() + object.bytes;
+            cursor.bytes > bytes.max(PIECE_BYTES_MIN.get_u64())
                 || object.last.position < self.lead.wanted_base()
                 // A later program may be unable to run the commands before a switch.
                 || base.rules != self.rules(version)
