@@ -91,7 +91,10 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         "quorate-tutorial" | "quorate-jobs" => (&["quorate", "quorate-console"], &[]),
         "quorate-fixtures" => (&[], NODE_ON_RAFT),
         // Its operator reads the hidden next steps, and its tests also start single nodes.
-        "quorate-runtime-sim" => (&["quorate", "quorate-cluster"], NODE_ON_RAFT),
+        "quorate-runtime-sim" => (
+            &["quorate", "quorate-cluster", "quorate-sqlite"],
+            NODE_ON_RAFT,
+        ),
         "quorate" | "quorate-kv" | "quorate-benches" => return None,
         // Core, handoff, and every crate without a rule.
         _ => (&[], &[]),
