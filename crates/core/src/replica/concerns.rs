@@ -155,6 +155,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         };
         let needs_upkeep = || {
             self.is_between_generations()
+                // Those entries pass no commit that names a concern, and one may be a seal.
+                || self.installing.is_replaying()
                 || self.returning.is_busy()
                 || self.snapshots.fetch.is_some()
                 || self.snapshots.seeking.is_some()

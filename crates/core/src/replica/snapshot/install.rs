@@ -22,6 +22,13 @@ pub(crate) struct Installing {
     replay: Option<Replay>,
 }
 
+impl Installing {
+    /// Returns `true` while entries from disk are applied in place of a snapshot.
+    pub(crate) const fn is_replaying(&self) -> bool {
+        self.replay.is_some()
+    }
+}
+
 /// Entries on disk that lead from the state to the installed snapshot.
 #[derive(Debug)]
 struct Replay {
