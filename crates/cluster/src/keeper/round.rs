@@ -60,7 +60,7 @@ struct Surroundings {
     hosts: Vec<Contact>,
 }
 
-/// What this host knows of another one without a report.
+/// Facts about another host that need no report from it.
 #[derive(Debug, PartialEq)]
 struct Contact {
     host: NodeId,

@@ -17,7 +17,7 @@ use crate::clients::Callers;
 use crate::errors::check_kind;
 use crate::scene::Shared;
 
-/// What a name may stand for, by the outcomes of its orders.
+/// A log that a name may have, or none, by the outcomes of its orders.
 #[derive(Clone)]
 pub(crate) enum Expected {
     Nothing,
