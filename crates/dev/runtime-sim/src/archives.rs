@@ -235,6 +235,10 @@ async fn check_commands(archive: &Archive, span: Span, state: &List) -> Outcome 
 /// Asks for the moments just outside a span. None may give the nearest state instead.
 async fn check_edges(archive: &Archive, span: Span, all: &[Span], state: &List, book: &Book) {
     let Span { first, last, .. } = span;
+    assert!(
+        first.time != Timestamp::ZERO,
+        "a span begins no earlier than its log: {span}"
+    );
     let next_time = state.times.iter().find(|time| **time > last.time.0);
     let times = [first.time.0.saturating_sub(1), last.time.0 + 1].into_iter();
     // By then, the next write has surely been seen.

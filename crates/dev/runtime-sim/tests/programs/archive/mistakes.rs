@@ -6,7 +6,6 @@ use std::rc::Rc;
 use quorate::archive::object_store::ObjectStoreExt;
 use quorate::archive::object_store::path::Path;
 use quorate::archive::{Archive, Moment, Restore};
-use quorate::core::Timestamp;
 use quorate::simulation::internals::{disk, root, set_clock_ahead, wall_time};
 use quorate::simulation::{SimulatedHost, Simulation, elapsed, simulate};
 use quorate::{Cluster, LogSpec, NodeId};
@@ -16,7 +15,7 @@ use tokio::time::sleep;
 
 use super::{
     SECOND, archive_in, assert_fails, create, ids, ids_at, machines, objects, offline, start,
-    start_with, until_health_says, write,
+    start_with, time_of_day, until_health_says, write,
 };
 use crate::Result;
 
@@ -57,10 +56,6 @@ fn update(world: &mut Simulation, host: u64, archive: Archive) {
             .await?;
         Ok(())
     });
-}
-
-fn time_of_day() -> Moment {
-    Moment::Time(Timestamp(wall_time().as_millis() as u64))
 }
 
 async fn create_on(cluster: &Cluster, name: &str, host: u64) -> Result {

@@ -14,7 +14,8 @@ use futures_util::TryStreamExt;
 use quorate::archive::object_store::ObjectStore;
 use quorate::archive::object_store::path::Path;
 use quorate::archive::{Archive, ArchiveError, Moment, Offline};
-use quorate::simulation::internals::root;
+use quorate::core::Timestamp;
+use quorate::simulation::internals::{root, wall_time};
 use quorate::simulation::{SimulatedHost, Simulation, elapsed};
 use quorate::{Cluster, ClusterConfig, LogSpec, Position, ReadLevel};
 use quorate_runtime_sim::list::List;
@@ -97,6 +98,10 @@ async fn ids_at(
 ) -> std::result::Result<Vec<u64>, ArchiveError> {
     let state = archive.state::<List>(name, moment, &offline()).await?;
     Ok(ids_in(&state))
+}
+
+fn time_of_day() -> Moment {
+    Moment::Time(Timestamp(wall_time().as_millis() as u64))
 }
 
 /// Returns the objects whose paths contain `part`, oldest first.

@@ -10,7 +10,8 @@ use tokio::task::spawn_local;
 use tokio::time::sleep;
 
 use super::{
-    SECOND, archive_in, assert_fails, create, ids, ids_at, lose_all, machines, start, write,
+    SECOND, archive_in, assert_fails, create, ids, ids_at, lose_all, machines, start, time_of_day,
+    write,
 };
 use crate::Result;
 use crate::queue::Queue;
@@ -390,6 +391,39 @@ fn outbox_between_two_logs_loses_no_item_in_a_restore_from_the_archive() {
                 ids(&cluster, "receiver").await?,
                 [&sent[..], &[next]].concat()
             );
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn log_that_is_archived_before_its_first_write_answers_for_no_earlier_time() {
+    simulate(0..1, |world| {
+        let archive = archive_in(&start(world, 1, "raft"));
+        world.on(1, async move |cluster| {
+            sleep(5 * SECOND).await;
+            write(&cluster, "a", [1]).await?;
+            sleep(SECOND).await;
+            let of_the_first = time_of_day();
+            sleep(SECOND).await;
+            write(&cluster, "a", [2]).await?;
+            cluster.drop("a").await?;
+
+            create(&cluster, "a", "raft").await?;
+            sleep(5 * SECOND).await;
+            let while_empty = time_of_day();
+            sleep(SECOND).await;
+            write(&cluster, "a", [3]).await?;
+            cluster.until_archived("a").await?;
+
+            assert_eq!(ids_at(&archive, "a", of_the_first).await?, [1]);
+            assert_eq!(ids_at(&archive, "a", while_empty).await?, [0; 0]);
+            let before_both = std::time::UNIX_EPOCH.into();
+            assert_fails(ids_at(&archive, "a", before_both).await, "does not have");
             Ok(())
         });
     });

@@ -111,6 +111,20 @@ impl Chain {
         self.0.iter().map(|object| object.last).max()
     }
 
+    /// Returns the earliest log time at which the log is known to have existed.
+    pub(crate) fn began(&self) -> Option<Timestamp> {
+        let first = self.0.first()?;
+        if first.start().time != Timestamp::ZERO {
+            return Some(first.start().time);
+        }
+        // The first entry of a leader has no time, and may be all that the first piece has.
+        let starts = self.0.iter().map(|object| object.start().time);
+        starts
+            .chain([Timestamp(first.series.id.since)])
+            .filter(|time| *time != Timestamp::ZERO)
+            .min()
+    }
+
     /// Returns what can be restored, in order.
     pub(crate) fn stretches(&self) -> Vec<Stretch<'_>> {
         let mut stretches = Vec::new();
@@ -124,6 +138,9 @@ impl Chain {
                 first: rest[0].start(),
                 last: rest[0].last,
             };
+            if span.first.time == Timestamp::ZERO {
+                span.first.time = self.began().unwrap_or_default();
+            }
             let mut count = 1;
             while let Some(next) = rest
                 .get(count)

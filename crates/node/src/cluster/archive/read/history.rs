@@ -227,13 +227,8 @@ impl Histories {
         match moment {
             Moment::Latest => Ok(latest),
             Moment::Time(time) | Moment::Point(Point { time, .. }) => {
-                let has_begun = |history: &History| {
-                    history
-                        .chain
-                        .0
-                        .first()
-                        .is_some_and(|first| first.start().time <= time)
-                };
+                let has_begun =
+                    |history: &History| history.chain.began().is_some_and(|began| began <= time);
                 let found = self.0.iter().rposition(has_begun);
                 let fits = |number: &usize| {
                     !matches!(moment, Moment::Point(_)) || time <= self.0[*number].last.time
