@@ -20,7 +20,10 @@ impl View<'_> {
     /// Returns the host that leads a log, also if its copy has failed and does none of the duties
     /// of a leader. An older host tells nothing further about its lead.
     pub(crate) fn lead(&self, copy: CopyId, log: &Log) -> Option<(NodeId, Option<&Lead>)> {
-        let leading = self.hosts_of(log).filter_map(|host| {
+        // A host whose copy of the catalog lags, as on a disk that hangs, knows only former voters.
+        let members = (copy == CopyId::CATALOG).then(|| self.catalog.members());
+        let members = members.into_iter().flatten().map(|(host, _)| host);
+        let leading = members.chain(self.hosts_of(log)).filter_map(|host| {
             let report = self.heard.copy(host, copy)?;
             (report.leads || report.lead().is_some()).then(|| (host, report.lead()))
         });

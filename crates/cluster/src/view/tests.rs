@@ -264,6 +264,17 @@ fn a_log_serves_by_the_voters_that_its_leader_names() {
 }
 
 #[test]
+fn the_catalog_serves_under_a_leader_whose_vote_this_host_has_missed() {
+    let mut bench = Bench::new(&[3, 4, 5]);
+    bench.reports.remove(&2);
+    bench.report(1).copies.insert(CopyId::CATALOG, live(false));
+    bench.report(4).copies.insert(CopyId::CATALOG, live(true));
+    bench.progress(1, CopyId::CATALOG).stores = false;
+    bench.progress(4, CopyId::CATALOG).voters = vec![ids(&[2, 3, 4])];
+    assert!(bench.health().catalog.serves);
+}
+
+#[test]
 fn a_host_may_stop_only_if_enough_live_copies_stay_and_hear_each_other() {
     type Trouble = fn(&mut Bench);
     let troubles: [(Trouble, &str); 4] = [
