@@ -93,6 +93,24 @@ fn a_rebuilt_state_is_stored_for_a_full_log_before_it_is_compared_again() {
     assert!(matches!(taken, Some(Effect::TakeSnapshot { .. })));
 }
 
+/// Only a stored snapshot shows that the disk has space again.
+#[test]
+fn a_dispute_holds_snapshots_back_unless_the_disk_counts_as_full() {
+    let mut bench = Bench::with(|config| config.snapshot_every_bytes = 1);
+    bench
+        .order(Order::Follow(1, 2))
+        .hear_digest(|info| info.disputed = Some(Position(1)))
+        .order(Order::Commit(foreign(2, 0, &[b"a"])));
+    let takes_snapshot = |bench: &mut Bench| {
+        let mut effects = bench.turn().out.iter();
+        effects.any(|effect| matches!(effect, Effect::TakeSnapshot { .. }))
+    };
+    assert!(!takes_snapshot(&mut bench));
+    bench.replica.set_disk_full(true);
+    bench.replica.name_all_concerns();
+    assert!(takes_snapshot(&mut bench));
+}
+
 #[test]
 fn the_state_after_the_last_command_is_compared_too() {
     let mut bench = Bench::new();

@@ -38,7 +38,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let may_take = self.condition.may_snapshot(self.snapshots.is_hastened());
         // The newest snapshot may be the last one on which a majority has agreed.
         let waits = self.comparison.is_undecided() && !self.snapshots.is_wanted(applied);
-        let waits = waits && !self.snapshots.is_proof_due(applied);
+        // After a failed snapshot, a disk counts as full until another one is stored.
+        let waits = waits && !self.snapshots.is_proof_due(applied) && !self.disks.is_full;
         if !may_take || waits || !self.save(self.snapshots.is_due(applied)) {
             return;
         }
