@@ -367,6 +367,7 @@ impl World<'_> {
             };
             let stream = running.shared.as_ref().and_then(|shared| shared.stream);
             if let Some(&(_, upto)) = synced.iter().rfind(|(one, _)| *one == stream) {
+                self[at].facts.inline_surplus -= 1;
                 self.on_synced(at, upto)?;
                 let late = self
                     .rng

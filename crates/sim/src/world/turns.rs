@@ -198,6 +198,7 @@ impl World<'_> {
             Output::Placed(place) => self[at].facts.records.on_placed(place),
             Output::Synced(upto) => {
                 self.trace.mark("a write was synced inline");
+                self[at].facts.inline_surplus += 1;
                 self.on_synced(at, upto)?;
                 self.follow_readmission(at)?;
             }

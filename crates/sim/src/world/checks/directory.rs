@@ -24,6 +24,8 @@ pub(in crate::world) struct Facts {
     pub disk: Option<Incarnation>,
     /// Records in the shared journal.
     pub records: Records,
+    /// Number of its syncs that were done inline, less those that the journal has done.
+    pub inline_surplus: i64,
     /// Index of its history.
     pub history: Option<usize>,
     /// Start number of the last opening of this directory, and those of all before it.

@@ -89,7 +89,6 @@ impl World<'_> {
         let is_stranded = self
             .index_of(id, log)
             .is_some_and(|log| self.is_stranded(log));
-        // A catalog that a dead host keeps at version 1 cannot give a restore up.
         let lacks_restorer = log.restorer().as_ref().is_some_and(is_off);
         let all = [
             self.is_stuck().then_some(Obstacle::Brake),

@@ -1,7 +1,7 @@
 //! Goals of a cluster, judged by the logs themselves and not by what hosts report.
 
 use quorate_cluster::{Cause, CopyId, HostState, Log, LogId};
-use quorate_core::{Configuration, NodeId, RoleKind};
+use quorate_core::{Configuration, HealthConfig, NodeId, RoleKind};
 
 use super::advice::Obstacle;
 use super::probe::view_says;
@@ -143,20 +143,30 @@ impl World<'_> {
     /// Returns `true` if only an operator can bring a log to its goals.
     fn needs_operator(&self, id: LogId, log: &Log) -> bool {
         let is_dead = |host: &NodeId| self.cluster().places[index(*host)].is_off;
-
+        // A catalog that a dead host keeps at version 1 cannot give a restore up.
+        let keeps_restore = !self.cluster().truth.is_upgraded;
         self.lacks_hosts(log)
+            || (keeps_restore && log.restorer().as_ref().is_some_and(is_dead))
             || log.wanted_hosts.iter().any(is_dead)
             || self
                 .index_of(id, log)
                 .is_some_and(|it| self.is_stranded(it))
     }
 
-    /// Returns `true` if the preferred leader of a log has given way again, and still does. Its disk
-    /// or its links are slower for good.
+    /// Returns `true` if the preferred leader of a log does not lead because its disk or its links are
+    /// slower for good: it has given way again, or learns of its syncs much later than the leader.
     fn is_too_slow(&self, log: usize, preferred: Option<NodeId>) -> bool {
         let slow = self.cluster().logs[log].slow_leaders.iter();
         let leader = self.leader_of(log).map(|at| self.id_of(at));
-        slow.filter(|it| Some(**it) == preferred).count() > 1
+        let inline_surplus = |host: Option<NodeId>| {
+            host.map_or(0, |host| {
+                self[self.place(index(host), log)].facts.inline_surplus
+            })
+        };
+        let is_told_late = self.plan.around.told_late > HealthConfig::DEFAULT.disk_floor
+            && inline_surplus(preferred) < 0
+            && inline_surplus(leader) > 0;
+        (is_told_late || slow.filter(|it| Some(**it) == preferred).count() > 1)
             && leader.is_some()
             && leader != preferred
             && view_says(self, self.cluster().logs[log].copy, |finding| {

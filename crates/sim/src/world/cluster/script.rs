@@ -404,15 +404,21 @@ impl World<'_> {
         // Time in which goals were excused is no time of rest: a lost log in memory is founded again.
         let was_able = std::mem::replace(&mut self.script().was_able, is_able);
         let met = self.script().met.take().filter(|_| was_able || !is_able);
-        // A host that has crashed often gets its share only once it has been stable for a while.
-        let names_crash_loop = met.is_some()
+        // A host that has crashed often, or whose disk has hung, gets its share only once it has been
+        // well for a while.
+        let names_unwell_host = met.is_some()
             && is_able
             && self.cluster().truth.members().any(|(host, _)| {
                 let driver = self.hosts[self.places[index(host)]].driver.as_ref();
-                let is_loop = |finding: &Finding| finding.trouble() == Some(&Trouble::CrashLoop);
-                driver.is_some_and(|driver| driver.keeper.view().findings.iter().any(is_loop))
+                let is_unwell = |finding: &Finding| {
+                    matches!(
+                        finding.trouble(),
+                        Some(Trouble::CrashLoop | Trouble::DiskHangs)
+                    )
+                };
+                driver.is_some_and(|driver| driver.keeper.view().findings.iter().any(is_unwell))
             });
-        let met = met.filter(|_| !names_crash_loop);
+        let met = met.filter(|_| !names_unwell_host);
         let was_still = met.is_some_and(|(_, since)| since.after(STILL.0) <= now);
         let met = met.filter(|it| it.0 == state && goals.is_ok());
         if was_still && !is_able {
