@@ -196,12 +196,7 @@ impl World<'_> {
             Output::Blocked(took) => self.on_slow_commands(at, took)?,
             Output::Entered(generation, first) => self.on_entered(at, generation, first)?,
             Output::Placed(place) => self[at].facts.records.on_placed(place),
-            Output::Synced(upto) => {
-                self.trace.mark("a write was synced inline");
-                self[at].facts.inline_surplus += 1;
-                self.on_synced(at, upto)?;
-                self.follow_readmission(at)?;
-            }
+            Output::Synced(upto) => self.on_synced_inline(at, upto)?,
             Output::Reclaim(below) => {
                 // From now on, the records may be missing, because a crash can interrupt their
                 // deletion.
@@ -314,6 +309,14 @@ impl World<'_> {
             .unchecked
             .persisted
             .push((mark, print, said));
+        Ok(())
+    }
+
+    fn on_synced_inline(&mut self, at: At, upto: Mark) -> Step {
+        self.trace.mark("a write was synced inline");
+        self[at].facts.inline_surplus += 1;
+        self.on_synced(at, upto)?;
+        self.follow_readmission(at)?;
         Ok(())
     }
 
