@@ -145,7 +145,7 @@ impl Operator {
                 self.cluster.set_read_copies(name, wanted).await
             }
             1 => self.cluster.set_catalog_voters(count.max(3)).await,
-            _ if count < 3 && self.sees_a_host_end().await => Ok(()),
+            _ if !self.shared.has_few_copies => self.cluster.set_copies(name, count.max(3)).await,
             _ => {
                 self.shared.is_careless.update(|was| was || count == 1);
                 self.cluster.set_copies(name, count).await
@@ -153,18 +153,12 @@ impl Operator {
         }
     }
 
-    /// Waits until the cluster knows of each host that has ended so far. Returns `true` if another one
-    /// has ended meanwhile. It may have lost its disk, which a log with two copies does not survive.
-    async fn sees_a_host_end(&self) -> bool {
-        let mut running = self.shared.running();
-        running.retain(|host| host.strong_count() > 0);
-        sleep(Duration::from_secs(4)).await;
-        running.iter().any(|host| host.strong_count() == 0)
-    }
-
     /// Drains a host, and takes that back sooner or later.
     async fn drain(&self) -> Result<(), ClusterError> {
         let host = NodeId(1 + self.dice.below(self.shared.hosts));
+        if host.get() <= 3 && !self.shared.has_few_copies {
+            return Ok(());
+        }
         self.shared.is_careless.set(true);
         self.cluster.drain(host).await?;
         sleep(self.dice.millis(6000)).await;

@@ -58,6 +58,9 @@ pub(crate) struct Shared {
     /// `true` once an operator has drained a host that runs, or has chosen a single copy. A host that
     /// is cut off may then take writes for a log that was replaced.
     pub(crate) is_careless: Cell<bool>,
+    /// `true` if orders may leave a log fewer than three copies. No disk is lost then, because such an
+    /// order may take effect before anybody can know of the loss.
+    pub(crate) has_few_copies: bool,
     pub(crate) disaster: RefCell<Option<Rc<Disaster>>>,
     /// `true` once the main log has a policy that loses no write.
     is_open: Cell<bool>,
@@ -101,6 +104,8 @@ impl Shared {
             orders_until: Cell::default(),
             busy: Rc::default(),
             is_careless: Cell::default(),
+            has_few_copies: (dice.has(Subject::Copies) || dice.has(Subject::Drains))
+                && dice.one_in(2),
             disaster: RefCell::default(),
             running: RefCell::default(),
             led_tasks: LedTasks::default(),
@@ -221,6 +226,9 @@ pub(crate) fn run(world: &mut Simulation, has_archive: bool) {
     LEAVING.set(None);
     if fills_disks {
         world.allow_full_disks();
+    }
+    if shared.has_few_copies {
+        world.keep_disks();
     }
     // Otherwise all hosts create the main log at once.
     let begins_weak = world.random(4) == 0;

@@ -100,7 +100,7 @@ impl<P: Program> Asker<P> {
         seen.await.ok()
     }
 
-    /// Begins a planned stop, and waits until the host has passed its leads on, at most for 5 s.
+    /// Begins a planned stop, and waits until the host has passed its leads on, at most for 15 s.
     /// Other hosts count it as silent afterwards.
     pub async fn pass_leads(&self) {
         self.ask(|driver| driver.keeper.stop()).await;

@@ -74,7 +74,7 @@ impl Simulation {
         let until = self.elapsed().saturating_add(time);
         let kinds = self.draw_kinds();
         while self.elapsed() < until {
-            if self.rng.one_in(5) {
+            if self.rng.one_in(5) && self.may_wipe_disks {
                 self.wipe_if_safe();
             }
             for _ in 0..=self.random(3) {

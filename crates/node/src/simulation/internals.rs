@@ -150,6 +150,11 @@ impl Simulation {
         self.may_fill_disks = true;
     }
 
+    /// Lets drawn faults wipe no disk.
+    pub const fn keep_disks(&mut self) {
+        self.may_wipe_disks = false;
+    }
+
     /// Returns the rare states that the run has [reached](reach).
     pub fn reached(&self) -> BTreeSet<String> {
         self.record.reached.borrow().clone()

@@ -79,6 +79,7 @@ pub struct Simulation {
     rng: Rng,
     /// `true` if drawn faults may fill a disk, which few programs expect.
     may_fill_disks: bool,
+    may_wipe_disks: bool,
     /// Ports for clients, of all hosts so far.
     addresses: Rc<RefCell<Vec<String>>>,
     /// Real directory for the folders of machines on disk.
@@ -102,6 +103,7 @@ impl Simulation {
             record,
             rng,
             may_fill_disks: false,
+            may_wipe_disks: true,
             addresses: Rc::default(),
             dir: std::env::temp_dir().join(format!("quorate-simulation-{:016x}", random())),
         }
