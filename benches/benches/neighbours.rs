@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use quorate_core::ReadLevel;
 use quorate_fixtures::tenant::{Command, Tenant};
+use quorate_load::pauses::PauseWatch;
 use quorate_node::{Cluster, TestCluster};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -76,6 +77,7 @@ async fn beside(neighbour: Neighbour) -> Result {
     }
     let mut slowest = Duration::ZERO;
     let mut elections = 0;
+    let watch = PauseWatch::start();
     while !neighbours.is_empty() {
         // The pause counts, too: a blocked worker would hide in it.
         let pause = Duration::from_millis(5);
@@ -88,7 +90,10 @@ async fn beside(neighbour: Neighbour) -> Result {
         last = index;
         neighbours.try_join_next().transpose()?.transpose()?;
     }
-    println!("| {neighbour:?} | {slowest:.0?} | {elections} |");
+    println!(
+        "| {neighbour:?} | {slowest:.0?} | {elections} | {} |",
+        watch.stop()
+    );
     cluster.shutdown().await;
     Ok(())
 }
@@ -123,7 +128,9 @@ async fn cost_of_saying_so() -> Result {
 #[tokio::main(worker_threads = 2)]
 async fn main() -> Result {
     use Neighbour::{Busy, Idle, RowOfCommands, SlowCommand, SlowQuery, SlowSnapshot};
-    println!("| {NEIGHBOURS} neighbours | slowest write | elections |\n|---|---:|---:|");
+    println!(
+        "| {NEIGHBOURS} neighbours | slowest write | elections | pauses |\n|---|---:|---:|---|"
+    );
     for neighbour in [
         Idle,
         SlowCommand,

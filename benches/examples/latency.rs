@@ -17,6 +17,7 @@ use std::time::Duration;
 use quorate_benches::cluster::Apart;
 use quorate_benches::comparison::{Comparison, Row, Unit};
 use quorate_benches::journal::directory;
+use quorate_benches::pauses::Pauses;
 use quorate_benches::raw::{RawFile, RawRelay, RawTcp};
 use quorate_benches::rounds::timed;
 use quorate_load::rounds::alternate;
@@ -64,17 +65,28 @@ fn main() -> Result<(), Box<dyn Error>> {
             threaded.commits(1, PAYLOAD, TIMES)
         }),
     ];
-    let took = alternate(rounds, &mut operations, |(_, operation)| operation());
+    let (took, pauses) =
+        Pauses::during(|| alternate(rounds, &mut operations, |(_, operation)| operation()));
+    let with_pauses = |mut rows: Vec<Row>, pauses| {
+        // They count for the whole setting.
+        rows[0].pauses = pauses;
+        rows
+    };
     let mut table = Comparison::default();
-    for (share, unit) in [(50, "p50, µs"), (90, "p90, µs"), (99, "p99, µs")] {
+    for (share, unit) in [
+        (50, Unit::Time("p50, µs")),
+        (90, Unit::Time("p90, µs")),
+        (99, Unit::Slowest("p99, µs")),
+    ] {
         let figures = took
             .iter()
             .map(|all| all.iter().map(|it| at(it, share)).collect());
         let rows = Row::each(&operations.each_ref().map(|it| it.0), figures);
-        table.push("1 client", Unit::Time(unit), rows);
+        table.push("1 client", unit, with_pauses(rows, pauses));
     }
-    let rows = slowest(rounds, &raft, raw.path())?;
-    table.push(format!("{MANY} clients"), Unit::Time("p99, µs"), rows);
+    let (rows, pauses) = Pauses::during(|| slowest(rounds, &raft, raw.path()));
+    let rows = with_pauses(rows?, pauses);
+    table.push(format!("{MANY} clients"), Unit::Slowest("p99, µs"), rows);
     for clients in [1, 16, 64, 256] {
         let mut both = [&threaded, &raft];
         let rates = alternate(rounds, &mut both, |it| it.rate(clients, PAYLOAD, ROUND));

@@ -23,6 +23,7 @@ use quorate_kv::store::{Expiry, KvSnapshot, Raw, SetCondition};
 use quorate_kv::{Command, KvStore};
 use quorate_load::Latency;
 use quorate_load::comparison::{Comparison, Row, Unit};
+use quorate_load::pauses::PauseWatch;
 use quorate_load::rounds::median;
 
 /// The server's allocator. With that of the C library, threads wait for each other.
@@ -45,6 +46,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut bench = Bench::filled(keys);
     println!("{keys} keys with {VALUE_BYTES} bytes each, {rounds} rounds\n");
     let mut courses = Vec::new();
+    let watch = PauseWatch::start();
     for round in 1..=rounds {
         let with = bench.beside(&files, 2 * round, |store| Source::Store(store.snapshot()))?;
         let bytes = files.newest().map_or(0, |newest| newest.bytes);
@@ -52,6 +54,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let alone = bench.apply(|commands| commands < with.commands);
         courses.push([other, with, alone]);
     }
+    let pauses = watch.stop();
     let each = |figure: fn(&Course) -> Duration| {
         let micros = |course| figure(course).as_secs_f64() * 1e6;
         [0, 1, 2].map(|way| {
@@ -66,17 +69,20 @@ fn main() -> Result<(), Box<dyn Error>> {
     let beyond = Duration::from_secs_f64(beyond / 1e6);
     let p999 = each(|it| Duration::from_micros(it.latency.at(0.999).unwrap_or_default()));
     for (unit, figures) in [
-        ("p99.9, µs", p999),
-        ("longest, µs", longest),
-        ("most processor time, µs", each(|it| it.used)),
+        (Unit::Slowest("p99.9, µs"), p999),
+        (Unit::Slowest("longest, µs"), longest),
+        (Unit::Time("most processor time, µs"), each(|it| it.used)),
     ] {
-        let rows = Row::each(&["other bytes", "its snapshot", "nothing"], figures);
-        table.push("a command beside", Unit::Time(unit), rows);
+        let mut rows = Row::each(&["other bytes", "its snapshot", "nothing"], figures);
+        rows[0].pauses = pauses;
+        table.push("a command beside", unit, rows);
     }
-    let verdict = if beyond <= PAUSE_MAX {
-        "holds"
+    let verdict = if !pauses.is_empty() {
+        format!("gets no verdict, as {pauses}")
+    } else if beyond <= PAUSE_MAX {
+        "holds".to_owned()
     } else {
-        "is missed"
+        "is missed".to_owned()
     };
     println!(
         "{table}\nits snapshot adds {beyond:.1?} to the longest: at most {PAUSE_MAX:?} {verdict}"

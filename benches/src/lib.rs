@@ -19,4 +19,4 @@ pub mod pair;
 pub mod rounds;
 pub mod workloads;
 
-pub use quorate_load::{comparison, raw};
+pub use quorate_load::{comparison, pauses, raw};

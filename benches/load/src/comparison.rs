@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::pauses::Pauses;
 use crate::rounds::{LEGEND, Ratio, Verdict, median};
 use crate::table::{Columns, Table, digits};
 
@@ -31,6 +32,9 @@ pub enum Unit {
     Rate(&'static str),
     /// A time with this name. Less is faster.
     Time(&'static str),
+    /// A time of the slowest requests, such as their p99. It gets no verdict after
+    /// [pauses](Row::pauses).
+    Slowest(&'static str),
     /// An amount with this name, such as bytes. Less is better.
     Cost(&'static str),
 }
@@ -38,7 +42,7 @@ pub enum Unit {
 impl Unit {
     /// Returns its name.
     pub const fn name(self) -> &'static str {
-        let (Self::Rate(name) | Self::Time(name) | Self::Cost(name)) = self;
+        let (Self::Rate(name) | Self::Time(name) | Self::Slowest(name) | Self::Cost(name)) = self;
         name
     }
 }
@@ -54,6 +58,8 @@ pub struct Row {
     /// Messages between members, their bytes, and syncs of all members for one commit, if they
     /// were counted.
     pub counts: Option<[f64; 3]>,
+    /// Pauses of the machine during its rounds.
+    pub pauses: Pauses,
 }
 
 impl Row {
@@ -64,7 +70,15 @@ impl Row {
             name,
             rounds,
             counts,
+            pauses: Pauses::default(),
         }
+    }
+
+    /// Returns the row with these pauses of the machine.
+    #[must_use]
+    pub const fn with_pauses(mut self, pauses: Pauses) -> Self {
+        self.pauses = pauses;
+        self
     }
 
     /// Returns a row for each name, with the figures that [`alternate`](crate::rounds::alternate)
@@ -172,12 +186,20 @@ impl Setting {
     pub fn speed(&self, row: &Row, other: &Row) -> Ratio {
         match self.unit {
             Unit::Rate(_) => Ratio::of(&row.rounds, &other.rounds),
-            Unit::Time(_) | Unit::Cost(_) => Ratio::of(&other.rounds, &row.rounds),
+            Unit::Time(_) | Unit::Slowest(_) | Unit::Cost(_) => {
+                Ratio::of(&other.rounds, &row.rounds)
+            }
         }
     }
 
+    /// Returns the pauses of the machine that forbid a verdict on this figure.
+    pub fn distorted_by(&self) -> Option<Pauses> {
+        let pauses: Pauses = self.rows.iter().map(|row| row.pauses).sum();
+        (matches!(self.unit, Unit::Slowest(_)) && !pauses.is_empty()).then_some(pauses)
+    }
+
     fn beats(&self, row: &Row, other: &Row) -> bool {
-        self.speed(row, other).verdict() == Verdict::Higher
+        self.distorted_by().is_none() && self.speed(row, other).verdict() == Verdict::Higher
     }
 
     /// Returns the rows, the fastest first.
@@ -233,7 +255,10 @@ fn table(settings: &[Setting], names: bool) -> Table {
     let ratio = |&(setting, place, row): &Line<'_>| match setting.unit {
         _ if place == 0 => "baseline".to_owned(),
         Unit::Rate(_) => setting.ratio(row).describe_rates(),
-        Unit::Time(_) => setting.ratio(row).describe("slower", "faster"),
+        Unit::Time(_) | Unit::Slowest(_) => match setting.distorted_by() {
+            Some(pauses) => format!("no verdict: {pauses}"),
+            None => setting.ratio(row).describe("slower", "faster"),
+        },
         Unit::Cost(_) => setting.ratio(row).describe("more", "less"),
     };
     let (mut columns, mut figure) = (Columns::<Line<'_>>::new(), "median");
@@ -286,6 +311,8 @@ impl fmt::Display for Comparison {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     const POLICIES: [&str; 4] = ["raft/push", "raft/pull", "paxos/push", "paxos/pull"];
@@ -327,6 +354,27 @@ mod tests {
         ];
         assert_eq!(lines(&comparison)[..6], expected);
         assert!(lines(&comparison).contains(&"16 B: no winner".to_owned()));
+    }
+
+    #[test]
+    fn pause_of_the_machine_leaves_only_the_slowest_requests_without_a_verdict() {
+        let mut pauses = Pauses::default();
+        pauses.on_sleep(Duration::from_millis(11), Duration::ZERO);
+        let mut comparison = Comparison::default();
+        for unit in [Unit::Time("p50"), Unit::Slowest("p99")] {
+            let mut rows = steady([10.0, 10.0, 20.0, 20.0]);
+            rows[0].pauses = pauses;
+            comparison.push(unit.name(), unit, rows);
+        }
+        let lines = lines(&comparison);
+        for expected in [
+            "paxos/push 20 2.00 (2.00 to 2.00), slower",
+            "p50: raft wins",
+            "paxos/push 20 no verdict: the machine paused once, for 10 ms",
+            "p99: no winner",
+        ] {
+            assert!(lines.iter().any(|line| line == expected), "{lines:?}");
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@
 //! - [`Connection`]: sends any command. [`Way`] connects a client to another member if its own does not accept connections.
 //! - [`timeline`], [`recovery`]: outcomes over time.
 //! - [`raw`]: limits of the host without a server.
+//! - [`pauses`]: pauses of the host, after which the slowest requests get no verdict.
 //! - [`rounds`]: the method by which all tables compare contenders. [`comparison`] is their table.
 //!
 //! A load runs in one thread, so it takes at most one core from the servers under test.
@@ -23,6 +24,7 @@ mod middle;
 mod open;
 #[cfg_attr(not(target_os = "linux"), path = "coarse_pacer.rs")]
 mod pacer;
+pub mod pauses;
 #[cfg(unix)]
 pub mod raw;
 pub mod recovery;

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use quorate_core::Policy;
 use quorate_load::comparison::{Comparison, Row, Unit};
+use quorate_load::pauses::Pauses;
 use quorate_load::raw::{disk, memory};
 use quorate_load::{Answer, Latency};
 use serde::{Deserialize, Serialize};
@@ -45,8 +46,8 @@ const QUIET_WAIT_MAX: Duration = Duration::from_secs(60);
 const FIGURES: [Unit; 9] = [
     Unit::Rate("keys a second"),
     Unit::Time("write p50, ms"),
-    Unit::Time("write p99, ms"),
-    Unit::Time("longest write, ms"),
+    Unit::Slowest("write p99, ms"),
+    Unit::Slowest("longest write, ms"),
     Unit::Cost("memory a key, B"),
     Unit::Time("restart, s"),
     Unit::Time("new member, s"),
@@ -61,6 +62,9 @@ pub(crate) struct Sample {
     pub(crate) keys: u64,
     /// Each of [`FIGURES`], if it was measured.
     pub(crate) figures: Vec<Option<f64>>,
+    /// Pauses of the machine while the keys were loaded.
+    #[serde(default)]
+    pub(crate) pauses: Pauses,
 }
 
 /// Measures all rounds.
@@ -77,10 +81,12 @@ pub(crate) async fn measure(plan: &Plan, servers: &Servers) -> Result<Vec<Sample
             let dir = servers.dir.clone();
             spawn_blocking(move || await_quiet_disk(&dir)).await??;
             let mut cluster = servers.cluster(contender, 1, 2)?;
+            let (figures, pauses) = round(&mut cluster, keys).await?;
             samples.push(Sample {
                 server: (*server).to_owned(),
                 keys,
-                figures: round(&mut cluster, keys).await?,
+                figures,
+                pauses,
             });
             cluster.delete()?;
         }
@@ -97,7 +103,8 @@ pub(crate) fn comparison(samples: &[Sample]) -> Comparison {
         for (place, unit) in FIGURES.into_iter().enumerate() {
             let row = |rounds: &[&Sample]| {
                 let figures = rounds.iter().map(|it| *it.figures.get(place)?);
-                Some(Row::new(&rounds[0].server, figures.collect::<Option<_>>()?))
+                let row = Row::new(&rounds[0].server, figures.collect::<Option<_>>()?);
+                Some(row.with_pauses(rounds.iter().map(|round| round.pauses).sum()))
             };
             let rows = same.chunk_by(|one, next| one.server == next.server);
             let name = format!("{} keys", same[0].keys);
@@ -125,7 +132,7 @@ fn await_quiet_disk(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-async fn round(cluster: &mut Cluster, keys: u64) -> Result<Vec<Option<f64>>> {
+async fn round(cluster: &mut Cluster, keys: u64) -> Result<(Vec<Option<f64>>, Pauses)> {
     // Many keys take long to read again.
     (cluster.ready_within, cluster.layout.allow_faults) = (Some(Duration::from_secs(3600)), false);
     let first_start = start(cluster).await?;
@@ -133,7 +140,8 @@ async fn round(cluster: &mut Cluster, keys: u64) -> Result<Vec<Option<f64>>> {
     sleep(REST).await;
     let (files, pid) = (disk(&cluster.layout.data_dir(1)), cluster.process(1)?.pid());
     let (empty, address) = (memory(pid), cluster.layout.client_addr(1));
-    let (took, latency) = spawn_blocking(move || load(&address, keys)).await??;
+    let (loading, pauses) = spawn_blocking(move || Pauses::during(|| load(&address, keys))).await?;
+    let (took, latency) = loading?;
     let bytes = (memory(pid) - empty).max(0.0) * f64::from(1 << 20) / keys as f64;
     cluster.kill(1)?;
     let restart = start(cluster).await?;
@@ -150,11 +158,8 @@ async fn round(cluster: &mut Cluster, keys: u64) -> Result<Vec<Option<f64>>> {
         [Some(rate), half, most, longest, Some(bytes)],
         Some(restart),
     );
-    Ok([
-        &loaded[..],
-        &[restart, join, Some(first_start), Some(files)],
-    ]
-    .concat())
+    let later = [restart, join, Some(first_start), Some(files)];
+    Ok(([&loaded[..], &later].concat(), pauses))
 }
 
 /// Starts the server. Returns the seconds until it has acknowledged a write.

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use quorate_load::pauses::Pauses;
 use quorate_load::raw::{Cost, Limits};
 use quorate_load::recovery::Slot;
 use quorate_load::{Latency, Measured, Tally};
@@ -73,6 +74,8 @@ pub(crate) struct Steady {
     pub(crate) measured: Measured,
     /// The cost of a request.
     pub(crate) cost: Cost,
+    #[serde(default)]
+    pub(crate) pauses: Pauses,
 }
 
 /// A kind of load.

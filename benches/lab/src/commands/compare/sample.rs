@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_load::pauses::Pauses;
 use quorate_load::raw::Machine;
 use quorate_load::raw::{Cost, Limits, Waited};
 use quorate_load::recovery::Slot;
@@ -73,6 +74,7 @@ pub(crate) fn results() -> Results {
                 server: "quorate-kv".to_owned(),
                 keys: 2000,
                 figures: vec![Some(7.0)],
+                pauses: Pauses::default(),
             }],
         }],
     }
@@ -128,6 +130,7 @@ fn one(round: u32, contender: usize, (members, payload, load): (u16, usize, Load
             messages: (contender < 4).then_some(0.5),
             disk_bytes: Some(4096.0),
         },
+        pauses: Pauses::default(),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result};
 use quorate_core::ReadLevel;
+use quorate_load::pauses::PauseWatch;
 use quorate_load::raw::Limits;
 use quorate_load::{Keys, Workload};
 
@@ -47,7 +48,9 @@ pub(crate) async fn run(
             for &(payload, load) in &visit.loads {
                 progress.update(&format!("{who}, {payload} B, {}", load.words()));
                 let before = cluster.usage().await?;
+                let watch = PauseWatch::start();
                 let measured = measure(&mut cluster, generator(plan, payload, load)).await;
+                let pauses = watch.stop();
                 let measured = measured.with_context(|| name.clone())?;
                 steady.push(Steady {
                     contender: visit.contender,
@@ -60,6 +63,7 @@ pub(crate) async fn run(
                         .await?
                         .cost_since(&before, measured.whole.done),
                     measured,
+                    pauses,
                 });
             }
             cluster.delete()?;

@@ -14,7 +14,7 @@ pub(crate) struct Figure(pub(crate) Unit, fn(&Steady) -> Option<f64>);
 pub(crate) const RATE: Figure = Figure(Unit::Rate("requests/s"), |it| Some(it.measured.rate()));
 pub(crate) const LATENCIES: [Figure; 2] = [
     Figure(Unit::Time("p50, µs"), |it| latency(it, 0.5)),
-    Figure(Unit::Time("p99, µs"), |it| latency(it, 0.99)),
+    Figure(Unit::Slowest("p99, µs"), |it| latency(it, 0.99)),
 ];
 pub(crate) const CPU: Figure = Figure(Unit::Cost("CPU, µs"), |it| Some(it.cost.cpu_us));
 /// The costs of a request, for all members together.
@@ -113,7 +113,10 @@ impl Results {
 
     /// Returns a figure of all contenders in a case. Its name has the size, unless that is the usual one.
     pub(crate) fn setting(&self, case: Case, figure: Figure) -> Setting {
-        let row = |cell: Cell| Some(Row::new(cell.contender.name(), cell.each(figure)?));
+        let row = |cell: Cell| {
+            let pauses = cell.rounds.iter().map(|round| round.pauses).sum();
+            Some(Row::new(cell.contender.name(), cell.each(figure)?).with_pauses(pauses))
+        };
         let mut name = case.load.words();
         if case != self.usual(case.load) {
             name = format!("{name}, {} members, {} B", case.members, case.payload);

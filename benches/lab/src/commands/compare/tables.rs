@@ -1,6 +1,7 @@
 //! The tables of a comparison, on the terminal and on the page.
 
 use quorate_load::comparison::{Comparison, Row, Setting, Unit};
+use quorate_load::pauses::Pauses;
 use quorate_load::raw::Limits;
 use quorate_load::table::{Columns, Table, digits};
 
@@ -102,6 +103,9 @@ pub(crate) fn better_peers(results: &Results) -> Comparison {
         figures.map(move |figure| results.setting(case, figure))
     });
     let only_better = |mut setting: Setting| {
+        if setting.distorted_by().is_some() {
+            return None;
+        }
         let first = setting
             .rows
             .first()
@@ -131,6 +135,10 @@ pub(crate) fn rows(results: &Results) -> Table {
         .add("p99", latency(0.99))
         .add("p99.9", latency(0.999))
         .add("max", latency(1.0))
+        .add("pauses", |cell| {
+            let pauses: Pauses = cell.rounds.iter().map(|round| round.pauses).sum();
+            if pauses.is_empty() { String::new() } else { pauses.to_string() }
+        })
         .add("failed", |cell| cell.rounds.iter().map(|round| round.measured.tally.failed()).sum::<u64>());
     let columns = COSTS.into_iter().fold(columns, |all, cost| all.add(cost.0.name(), median(cost)));
     columns.table(results.cases().into_iter().flat_map(|case| results.cells(case)))
