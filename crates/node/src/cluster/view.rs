@@ -390,9 +390,12 @@ impl Front {
         } else {
             copy.call(call, body).await
         };
+        let is_same = |now: Arc<_>| Arc::ptr_eq(&now, &copy);
         match answer {
-            // The copy has left this host, and the log goes on elsewhere.
-            Err(RequestError::Stopped) if self.copy_for(target, call).is_none() => Err(NO_ANSWER),
+            // The log goes on elsewhere, or in a new copy on this host.
+            Err(RequestError::Stopped) if !self.copy_for(target, call).is_some_and(is_same) => {
+                Err(NO_ANSWER)
+            }
             Err(RequestError::NOT_SWITCHED) if is_in_force => Err(RequestError::Overloaded {
                 retry_after: RETRY_AFTER,
             }),

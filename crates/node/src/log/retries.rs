@@ -427,15 +427,17 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
             RequestError::Stopped => self.stopped + 1,
             _ => 0,
         };
+        // A caller gives up for good after `Stopped`, so all members must have said that.
+        let others_may_run = (1..count()).contains(&self.stopped);
+        let failure = if others_may_run { NO_ANSWER } else { failure };
         let wait = match failure {
+            _ if others_may_run => Some(Duration::ZERO),
             RequestError::Overloaded { retry_after } => Some(self.back_off(retry_after)),
             RequestError::NotLeader { .. }
             | RequestError::NoRoom
             | RequestError::TooStale { .. }
             | RequestError::NotApplied { .. }
             | RequestError::Unknown => Some(doubled(PAUSE, self.rounds).min(PAUSE_MAX)),
-            // Gives up only once all members have stopped.
-            RequestError::Stopped if self.stopped < count() => Some(Duration::ZERO),
             RequestError::Stopped | RequestError::TooLarge { .. } | RequestError::Session(_) => {
                 self.unanswered = None;
                 None
@@ -673,13 +675,33 @@ mod tests {
         }
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn short_timeouts_leave_a_member_that_never_answers() {
+    fn client_of_two_members() -> Retrying<Forgetful> {
         let member = |id| Forgetful {
             ids: Mutex::new([id].into()),
             calls: Mutex::default(),
         };
-        let client = Retrying::new(vec![member(1), member(2)], SessionConfig::default());
+        Retrying::new(vec![member(1), member(2)], SessionConfig::default())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_ends_as_stopped_only_if_all_members_have_said_so() {
+        let client = client_of_two_members();
+        let deadline = client.config().deadline;
+        for (time, expected) in [
+            (Duration::ZERO, RequestError::Stopped),
+            (deadline, NO_ANSWER),
+        ] {
+            let read = client.read(Duration::MAX, |_| async move {
+                sleep(time).await;
+                Err::<(), _>(RequestError::Stopped)
+            });
+            assert_eq!(read.await, Err(expected));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn short_timeouts_leave_a_member_that_never_answers() {
+        let client = client_of_two_members();
         let read = || {
             client.read(Duration::MAX, |member| async {
                 if lock(&member.ids)[0] == 1 {
