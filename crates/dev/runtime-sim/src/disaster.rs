@@ -5,13 +5,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::archive::Archive;
+use quorate::archive::{Archive, ArchiveError};
 use quorate::simulation::internals::reach;
 use quorate::simulation::{Outcome, Simulation};
-use quorate::{Cluster, LogSpec, Policy, ReadLevel};
+use quorate::{Cluster, ClusterError, FeedError, LogSpec, Policy, Position, ReadLevel};
 use quorate_runtime_sim::list::List;
 use quorate_runtime_sim::store::FaultyStore;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::archives::Archives;
 use crate::bank::BANK;
@@ -37,13 +37,35 @@ impl Disaster {
         }
         while cluster.id().0 == 1 && !self.is_restored.get() {
             let restored = shared.dice.mistreat(cluster.restore_all(&self.archive));
-            let outcome = restored.await;
+            let mut outcome = restored.await;
+            if is_main_refused(outcome.as_ref()) && has_dropped_entries(cluster).await {
+                // Only its entries could show that it is empty. This operator knows that.
+                outcome = Some(cluster.restore_all_replacing(&self.archive).await);
+            }
             tracing::info!(?outcome, "`restore_all` has ended");
             self.is_restored.set(matches!(outcome, Some(Ok(_))));
             sleep(Duration::from_secs(1)).await;
         }
         Ok(())
     }
+}
+
+fn is_main_refused<T>(outcome: Option<&Result<T, ArchiveError>>) -> bool {
+    let Some(Err(ArchiveError::Incomplete { failed, .. })) = outcome else {
+        return false;
+    };
+    failed.iter().any(|(name, error)| {
+        name == MAIN && matches!(error, ArchiveError::Cluster(ClusterError::Refused(_)))
+    })
+}
+
+/// Returns `true` if a snapshot has replaced the first entries of the main log.
+async fn has_dropped_entries(cluster: &Cluster) -> bool {
+    let Ok(log) = cluster.log::<List>(MAIN).await else {
+        return false;
+    };
+    let first = timeout(Duration::from_secs(1), log.feed(Position(1)).next()).await;
+    matches!(first, Ok(Err(FeedError::Dropped(_))))
 }
 
 fn policies(cluster: &Cluster) -> Vec<(String, Policy)> {

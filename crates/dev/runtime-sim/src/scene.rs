@@ -220,6 +220,10 @@ pub(crate) fn run(world: &mut Simulation, has_archive: bool) {
         1 => {}
         _ => world.draw_limits(),
     }
+    // A base has several parts only if both are low, which their own draws would seldom give.
+    if has_archive && world.random(3) == 0 {
+        world.lower_limits(&["object of an archive", "pieces between two bases"]);
+    }
     // Small commands would not fill a journal.
     let fills_disks = shared.size_bits == 16 && world.random(2) == 0;
     HAS_FULL_DISKS.set(fills_disks);

@@ -145,6 +145,11 @@ impl Simulation {
         self.record.knob_seed.set(Some(self.rng.next()));
     }
 
+    /// Lets [`Self::draw_limits`] give the least values to the limits with these names.
+    pub fn lower_limits(&mut self, names: &'static [&'static str]) {
+        self.record.least_knobs.set(names);
+    }
+
     /// Lets drawn faults also fill disks for a while.
     pub const fn allow_full_disks(&mut self) {
         self.may_fill_disks = true;

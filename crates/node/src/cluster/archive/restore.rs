@@ -347,9 +347,9 @@ impl Cluster {
     /// puts the [versions](Self::switch_version) in force that its cluster had. Dropped logs are
     /// left out, and logs in memory begin empty. Call it on one host.
     ///
-    /// It replaces a log that the program has [created](Self::create) if that has applied no
-    /// command. Clients of that log fail with [`Gone`](crate::ClientError::Gone) then. It never
-    /// discards an acknowledged write.
+    /// It replaces a log that the program has [created](Self::create) if its entries still show
+    /// that it has applied no command. Clients of that log fail with
+    /// [`Gone`](crate::ClientError::Gone) then. It never discards an acknowledged write.
     ///
     /// If the store has this cluster and one other, it reads the other.
     ///

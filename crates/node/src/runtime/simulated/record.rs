@@ -50,6 +50,8 @@ pub(crate) struct Record {
     pub(super) states: RefCell<States>,
     /// Draws the knobs. `None` if all have their usual values.
     pub(crate) knob_seed: Cell<Option<u64>>,
+    /// Names of the knobs that get their least values without a draw.
+    pub(crate) least_knobs: Cell<&'static [&'static str]>,
     knobs: RefCell<BTreeMap<&'static str, usize>>,
     /// The phase that a program has announced last, and its host.
     pub(crate) phase: Cell<Option<(&'static str, u64)>>,
@@ -116,6 +118,10 @@ impl Record {
         };
         let draw = || {
             let mut rng = Rng::new(seed ^ u64::from(crc32c::crc32c(knob.name.as_bytes())));
+            if self.least_knobs.get().contains(&knob.name) {
+                self.note(&format!("knob: {} = {}", knob.name, knob.least));
+                return knob.least;
+            }
             if rng.one_in(2) {
                 return knob.usual;
             }
