@@ -19,7 +19,7 @@ pub(crate) const VERSION: u8 = 76;
 pub(crate) const SETTINGS: u8 = 78;
 
 /// Names from the messages of the library, and what they are called on the command line.
-const GLOSSARY: [(&str, &str); 17] = [
+const GLOSSARY: [(&str, &str); 18] = [
     ("`Archive::accept_other_results`", "--accept-other-results"),
     ("`Archive::keep`", "--archive-keep"),
     ("`Archive::of_cluster`", "--cluster ID"),
@@ -37,6 +37,7 @@ const GLOSSARY: [(&str, &str); 17] = [
     ("`replacing_another_log`", "drop, and then restore --as"),
     ("`restore_from`", "restore --cluster ID LOG"),
     ("`skip_command`", "skip LOG"),
+    ("`switch_version`", "switch"),
 ];
 
 #[derive(Debug, PartialEq, Eq)]

@@ -189,6 +189,11 @@ async fn a_restore_counts_the_writes_that_it_discards() {
     .await;
     site.seat("a", 50..51).await;
     assert_eq!(site.json(&["query", "a"]).await, 28);
+    let said = site.answering(&["commands", "a"], None).await;
+    let last: Vec<_> = said.output.lines().rev().take(3).collect();
+    assert!(last[1].contains("commands above may be undone"), "{said:?}");
+    assert!(last[2].ends_with(r#"[[1,29],"ada"]"#), "{said:?}");
+    assert!(said.notes.contains("the last 20 commands"), "{said:?}");
 
     site.confirms(&["restore", "a", "--at", &index], "discards 1 later write since it was last restored or rebuilt, and up to 2 from before that")
         .await;

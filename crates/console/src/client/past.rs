@@ -19,6 +19,7 @@ use crate::{Console, Result, moments, store};
 
 /// Number of the commands that are listed unless the operator chooses.
 const LAST_COMMANDS: usize = 20;
+const END_OF_SPAN: &str = "(a restore, a drop or a gap: commands above may be undone)";
 
 impl Source {
     pub(crate) fn apply_to(&self, mut archive: Archive) -> Archive {
@@ -155,16 +156,30 @@ impl Client<'_> {
                 machine.describe(&entry.command),
             ]
         });
-        if !self.global.json {
-            return self
-                .terminal
-                .print(&table(&["INDEX", "TIME", "COMMAND"], rows));
+        if self.global.json {
+            let objects = rows.map(|[index, time, command]| {
+                format!(r#"{{"index":{index},"time":"{time}","command":{command}}}"#)
+            });
+            self.terminal
+                .print(&format!("[{}]\n", objects.collect::<Vec<_>>().join(",")))?;
+        } else {
+            let mut rows: Vec<_> = rows.collect();
+            // From the end, so that the earlier places stay right.
+            for span in archive.spans(name).await?.iter().rev().skip(1) {
+                let place = commands.partition_point(|entry| entry.time <= Some(span.last.time));
+                if place > 0 && (place < commands.len() || choice.until.is_none()) {
+                    rows.insert(place, ["-", "-", END_OF_SPAN].map(str::to_owned));
+                }
+            }
+            self.terminal
+                .print(&table(&["INDEX", "TIME", "COMMAND"], rows))?;
         }
-        let objects = rows.map(|[index, time, command]| {
-            format!(r#"{{"index":{index},"time":"{time}","command":{command}}}"#)
-        });
-        self.terminal
-            .print(&format!("[{}]\n", objects.collect::<Vec<_>>().join(",")))
+        if choice.last.is_none() && commands.len() == count {
+            self.terminal.note(&format!(
+                "These are the last {count} commands. --since or --last shows more."
+            ));
+        }
+        Ok(())
     }
 
     pub(super) async fn spans(&mut self, name: &str, source: &Source) -> Result {
