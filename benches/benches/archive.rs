@@ -8,6 +8,8 @@ mod tenant;
 use std::time::Duration;
 
 use quorate_fixtures::tenant::Tenant;
+use quorate_load::comparison::{Comparison, Row, Unit};
+use quorate_load::manual::{against_first, publish};
 use quorate_node::TestCluster;
 use quorate_node::archive::Archive;
 
@@ -48,17 +50,16 @@ async fn measure(has_archive: bool) -> Result<f64> {
 
 #[tokio::main(worker_threads = 2)]
 async fn main() -> Result {
-    let mut ratios = Vec::new();
+    let mut rates = [Vec::new(), Vec::new()];
     for round in 0..ROUNDS {
-        let mut rates = [0.0; 2];
         for side in [round % 2, 1 - round % 2] {
-            rates[side] = measure(side == 1).await?;
+            rates[side].push(measure(side == 1).await?);
         }
-        let [without, with] = rates;
-        println!("{without:.0} writes a second without an archive, {with:.0} with one");
-        ratios.push(with / without);
     }
-    ratios.sort_by(f64::total_cmp);
-    println!("median ratio: {:.2}", ratios[ROUNDS / 2]);
+    let mut table = Comparison::default();
+    let rows = Row::each(&["no archive", "an archive"], rates);
+    table.push("one log, 256 clients", Unit::Rate("commits/s"), rows);
+    print!("{table}");
+    publish("archive", &against_first(&table.settings()[0]));
     Ok(())
 }

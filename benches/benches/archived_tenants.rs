@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use quorate_core::{ApplyContext, TypedStateMachine};
+use quorate_load::manual::{grouped, publish, rounded};
+use quorate_load::table::Table;
 use quorate_node::archive::object_store::memory::InMemory;
 use quorate_node::archive::object_store::path::Path;
 use quorate_node::archive::object_store::{self as os, ObjectMeta, ObjectStore};
@@ -176,7 +178,7 @@ async fn write(
 }
 
 /// Runs the logs, and returns their last states with the store as a loss of all hosts leaves it.
-async fn upload(names: &[String]) -> Result<(Vec<u64>, Bucket)> {
+async fn upload(names: &[String], table: &mut Table) -> Result<(Vec<u64>, Bucket)> {
     let bucket = Bucket::default();
     let cluster = bucket.start().await?;
     let host = cluster.host(1);
@@ -199,8 +201,12 @@ async fn upload(names: &[String]) -> Result<(Vec<u64>, Bucket)> {
     let months = began.elapsed().as_secs_f64() / MONTH.as_secs_f64();
     // The run is too short for the own piece of each hour, and for two bases a week.
     let puts = f64::from(counts["PUT"]) / months + names.len() as f64 * (720.0 + 9.0);
-    println!("{INTERVALS} intervals: {counts:?}; a write has waited at most {longest:.1?}");
-    println!("a month: {:.2} million PUTs", puts / 1e6);
+    println!("{INTERVALS} intervals: {counts:?}");
+    table.row([
+        "longest wait of a write for the archive, s",
+        &rounded(longest.as_secs_f64()),
+    ]);
+    table.row(["PUTs in a month, computed", &rounded(puts)]);
     sleep(INTERVAL / 10).await;
     while behind(host).await != Some(Duration::ZERO) {
         sleep(INTERVAL / 10).await;
@@ -219,14 +225,16 @@ async fn main() -> Result {
     let names: Vec<_> = (0..count.unwrap_or(1000))
         .map(|number: u32| format!("tenant-{number}"))
         .collect();
-    let (states, bucket) = upload(&names).await?;
+    let mut table = Table::new([&format!("{} logs", grouped(names.len() as u64)), ""]);
+    let (states, bucket) = upload(&names, &mut table).await?;
     let archive = Archive::new(Arc::new(bucket.clone()));
 
     let cluster = bucket.start().await?;
     let began = Instant::now();
     cluster.host(1).restore_all(&archive).await?;
     let took = began.elapsed();
-    println!("restore_all: {took:.0?}, {:?}", bucket.take_counts());
+    println!("restore_all: {:?}", bucket.take_counts());
+    table.row(["`restore_all`, s", &rounded(took.as_secs_f64())]);
     for (name, state) in names.iter().zip(states) {
         let restored = cluster.host(2).log::<Hash>(name).await?.query(&()).await?;
         assert_eq!(restored.reply, state, "{name}");
@@ -249,9 +257,11 @@ async fn main() -> Result {
     // A log then has up to 4 bases, 252 own pieces and 360 packed ones, of which 32 are read
     // together.
     let week = verified + DELAY * names.len() as u32 * (2 * 4 + (252_u32 + 360).div_ceil(32));
-    println!(
-        "verify of a week, without the time for the commands: {} minutes",
-        week.as_secs() / 60
-    );
+    table.row([
+        "`verify` of a week, computed, minutes",
+        &grouped(week.as_secs() / 60),
+    ]);
+    println!("{table}");
+    publish("archived-tenants", &table);
     Ok(())
 }

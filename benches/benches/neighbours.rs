@@ -4,12 +4,16 @@
 
 mod tenant;
 
+use std::fmt::Display;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use quorate_core::ReadLevel;
 use quorate_fixtures::tenant::{Command, Tenant};
-use quorate_load::pauses::PauseWatch;
+use quorate_load::comparison::{Comparison, Row, Unit};
+use quorate_load::manual::{publish, side_by_side};
+use quorate_load::pauses::{PauseWatch, Pauses};
+use quorate_load::table::Table;
 use quorate_node::{Cluster, TestCluster};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -57,8 +61,9 @@ async fn start() -> Result<TestCluster> {
     .await?)
 }
 
-/// Prints the slowest write beside neighbours that have never been slow before.
-async fn beside(neighbour: Neighbour) -> Result {
+/// Returns the slowest write beside neighbours that have never been slow before, the number of
+/// elections, and the pauses of the machine.
+async fn beside(neighbour: Neighbour) -> Result<(Duration, u64, Pauses)> {
     let cluster = start().await?;
     let host = cluster.host(1);
     let quiet = host.create::<Tenant<false>>("quiet", spec()).await?;
@@ -90,12 +95,9 @@ async fn beside(neighbour: Neighbour) -> Result {
         last = index;
         neighbours.try_join_next().transpose()?.transpose()?;
     }
-    println!(
-        "| {neighbour:?} | {slowest:.0?} | {elections} | {} |",
-        watch.stop()
-    );
+    let pauses = watch.stop();
     cluster.shutdown().await;
-    Ok(())
+    Ok((slowest, elections, pauses))
 }
 
 async fn cost_of_saying_so() -> Result {
@@ -108,19 +110,24 @@ async fn cost_of_saying_so() -> Result {
         .host(1)
         .create::<Tenant<true>>("slow", spec())
         .await?;
-    for clients in [1, 256] {
-        let mut ratios = Vec::new();
+    let names = ["`MAY_BE_SLOW`", "without"];
+    let mut table = Comparison::default();
+    for (clients, setting) in [(1, "1 client"), (256, "256 clients")] {
+        let mut rates = [Vec::new(), Vec::new()];
         for _ in 0..ROUNDS {
             let time = Duration::from_millis(500);
-            let usual = rate(&quick, clients, small(), time).await?;
-            ratios.push(rate(&slow, clients, small(), time).await? / usual);
+            rates[1].push(rate(&quick, clients, small(), time).await?);
+            rates[0].push(rate(&slow, clients, small(), time).await?);
         }
-        ratios.sort_by(f64::total_cmp);
-        println!(
-            "{clients} clients: MAY_BE_SLOW leaves {:.2} of the rate",
-            ratios[ROUNDS / 2]
-        );
+        table.push(setting, Unit::Rate("commits/s"), Row::each(&names, rates));
     }
+    let table = side_by_side(
+        &table.settings().iter().collect::<Vec<_>>(),
+        &names[..1],
+        &names[1..],
+    );
+    println!("{table}");
+    publish("may-be-slow", &table);
     cluster.shutdown().await;
     Ok(())
 }
@@ -128,18 +135,26 @@ async fn cost_of_saying_so() -> Result {
 #[tokio::main(worker_threads = 2)]
 async fn main() -> Result {
     use Neighbour::{Busy, Idle, RowOfCommands, SlowCommand, SlowQuery, SlowSnapshot};
-    println!(
-        "| {NEIGHBOURS} neighbours | slowest write | elections | pauses |\n|---|---:|---:|---|"
-    );
-    for neighbour in [
-        Idle,
-        SlowCommand,
-        RowOfCommands,
-        SlowQuery,
-        SlowSnapshot,
-        Busy,
+    let mut table = Table::new(["each neighbour", "slowest write, ms", "elections", "note"]);
+    for (neighbour, words) in [
+        (Idle, "is idle"),
+        (SlowCommand, "blocks for 3 s in a command"),
+        (RowOfCommands, "gets commands of 20 ms"),
+        (SlowQuery, "blocks for 3 s in a query"),
+        (SlowSnapshot, "blocks for 1 s in a clone"),
+        (Busy, "has 64 busy clients"),
     ] {
-        tokio::spawn(beside(neighbour)).await??;
+        let (slowest, elections, pauses) = tokio::spawn(beside(neighbour)).await??;
+        let note = (!pauses.is_empty()).then(|| pauses.to_string());
+        let note = note.unwrap_or_default();
+        table.row([
+            &words as &dyn Display,
+            &slowest.as_millis(),
+            &elections,
+            &note,
+        ]);
     }
+    println!("{table}");
+    publish("neighbours", &table);
     cost_of_saying_so().await
 }

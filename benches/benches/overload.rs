@@ -11,6 +11,8 @@ use std::time::Duration;
 use quorate_benches::journal::directory;
 use quorate_core::{NodeId, Position};
 use quorate_fixtures::tenant::{Command, Tenant};
+use quorate_load::manual::{grouped, publish};
+use quorate_load::table::Table;
 use quorate_node::{Client, Cluster, ClusterConfig, LogSpec, SessionConfig};
 use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
@@ -156,11 +158,11 @@ fn main() -> Result {
         let counts = measure(&mut hosts, rate)?;
         failed += 1;
         if counts.refused + counts.unknown == 0 {
-            (highest, failed) = (Some((rate, counts.done)), 0);
+            (highest, failed) = (Some((rate, counts)), 0);
         }
         rate += rate / 4;
     }
-    let (rate, done) = highest.ok_or("even the first load is too high")?;
+    let (rate, all) = highest.ok_or("even the first load is too high")?;
     let half = measure(&mut hosts, rate / 2)?;
     let over = measure(&mut hosts, rate * 3)?;
     let calls = f64::from(over.done + over.refused + over.unknown);
@@ -168,9 +170,21 @@ fn main() -> Result {
         "All calls succeed at {rate} a second. At half of that, {} fail. At three times, {:.2} as \
          many are done, {:.1} % end as unknown, and {} of {count} logs have an election.",
         half.refused + half.unknown,
-        f64::from(over.done) / f64::from(done),
+        f64::from(over.done) / f64::from(all.done),
         100.0 * f64::from(over.unknown) / calls,
         over.elections
     );
+    let mut table = Table::new([
+        "calls a second",
+        "done",
+        "refused",
+        "unknown",
+        "logs with an election",
+    ]);
+    for (rate, it) in [(rate / 2, half), (rate, all), (rate * 3, over)] {
+        let row = [rate, it.done, it.refused, it.unknown, it.elections];
+        table.row(row.map(|cell| grouped(cell.into())));
+    }
+    publish("overload", &table);
     Ok(())
 }

@@ -8,8 +8,11 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_benches::journal::directory;
+use quorate_benches::raw::memory;
 use quorate_core::{NodeId, Rng};
 use quorate_fixtures::tenant::{Command, Tenant};
+use quorate_load::manual::{grouped, publish, rounded};
+use quorate_load::table::Table;
 use quorate_node::{Cluster, ClusterConfig, LogSpec};
 use quorate_sqlite::{Database, Sqlite, params};
 use rustix::time::{ClockId, clock_gettime};
@@ -26,6 +29,14 @@ const SETTLING: Duration = Duration::from_secs(12);
 struct Service {
     hosts: Vec<Cluster>,
     has_sqlite: bool,
+}
+
+/// Cost of a host whose logs get no request.
+struct Idle {
+    /// Share of a core, in percent.
+    share: f64,
+    mebibytes: f64,
+    open_files: usize,
 }
 
 fn processor_time() -> Result<Duration> {
@@ -89,7 +100,8 @@ impl Service {
     }
 
     /// Creates all logs from 16 tasks, apart from the last five, which come one by one.
-    async fn create_all(&self, logs: usize) -> Result {
+    /// Returns the logs a second of those tasks.
+    async fn create_all(&self, logs: usize) -> Result<f64> {
         let (began, together) = (Instant::now(), logs.saturating_sub(5));
         self.in_tasks(16, move |this, task| async move {
             for log in (task..together).step_by(16) {
@@ -99,7 +111,8 @@ impl Service {
         })
         .await?;
         self.hosts[0].until_settled().await?;
-        println!("all are created and settled after {:.1?}", began.elapsed());
+        let took = began.elapsed();
+        println!("all are created and settled after {took:.1?}");
         let mut times = Vec::new();
         for log in together..logs {
             sleep(Duration::from_secs(3)).await;
@@ -112,7 +125,7 @@ impl Service {
             "create a log and write to it: {:.0?}",
             times[times.len() / 2]
         );
-        Ok(())
+        Ok(together as f64 / took.as_secs_f64())
     }
 
     /// Returns the share of a core that each host takes during `work`, in percent.
@@ -123,7 +136,7 @@ impl Service {
         Ok(100.0 * used.div_duration_f64(began.elapsed()) / self.hosts.len() as f64)
     }
 
-    async fn idle(&self) -> Result {
+    async fn idle(&self) -> Result<Idle> {
         sleep(SETTLING).await;
         let wait = async {
             sleep(MEASURED).await;
@@ -132,7 +145,11 @@ impl Service {
         let (share, hosts) = (self.share_during(wait).await?, self.hosts.len());
         let files = fs::read_dir("/proc/self/fd")?.count() / hosts;
         println!("idle, on each of {hosts} hosts: {share:.1} % of a core, {files} open files");
-        Ok(())
+        Ok(Idle {
+            share,
+            mebibytes: memory(std::process::id()) / hosts as f64,
+            open_files: files,
+        })
     }
 
     /// Returns the writes a second of 256 tasks, each to a random one of so many logs.
@@ -149,7 +166,8 @@ impl Service {
         Ok(counts.await?.iter().sum::<f64>() / began.elapsed().as_secs_f64())
     }
 
-    async fn write_each_second(&self, logs: usize) -> Result {
+    /// Returns the bytes that are sent for a write, and the share of a core on each host.
+    async fn write_each_second(&self, logs: usize) -> Result<(f64, f64)> {
         let (began, before) = (Instant::now(), loopback_bytes()?);
         let writes = logs * MEASURED.as_secs() as usize;
         let all = self.in_tasks(writes, move |this, write| async move {
@@ -167,10 +185,12 @@ impl Service {
         println!(
             "a write a second to each: {bytes} B for a write, {share:.0} % of a core on each host, {failed} failed"
         );
-        Ok(())
+        Ok((bytes as f64, share))
     }
 
-    async fn restart_each_host(&mut self, dir: &Path) -> Result {
+    /// Returns the longest time from a start until the cluster has settled.
+    async fn restart_each_host(&mut self, dir: &Path) -> Result<Duration> {
+        let mut longest = Duration::ZERO;
         for id in 1..=3 {
             let began = Instant::now();
             self.hosts.remove(0).shutdown().await;
@@ -182,13 +202,26 @@ impl Service {
             let host = start_host(dir, id).await?;
             host.until_settled().await?;
             self.hosts.push(host);
+            longest = longest.max(began.elapsed());
             println!(
                 "host {id} stops in {stopped:.1?}, and is back in {:.1?}",
                 began.elapsed()
             );
         }
-        Ok(())
+        Ok(longest)
     }
+}
+
+/// Publishes a table with a single row, which is named after the logs.
+fn publish_row(name: &str, logs: &str, columns: &[(&str, f64)]) {
+    let (heads, figures): (Vec<_>, Vec<_>) = columns.iter().copied().unzip();
+    let mut table = Table::new(["logs"].into_iter().chain(heads));
+    table.row(
+        [logs.to_owned()]
+            .into_iter()
+            .chain(figures.into_iter().map(rounded)),
+    );
+    publish(name, &table);
 }
 
 async fn measure(logs: usize, has_sqlite: bool) -> Result {
@@ -199,8 +232,8 @@ async fn measure(logs: usize, has_sqlite: bool) -> Result {
     }
     hosts[0].until_settled().await?;
     let mut service = Service { hosts, has_sqlite };
-    service.create_all(logs).await?;
-    service.idle().await?;
+    let created = service.create_all(logs).await?;
+    let idle = service.idle().await?;
     let one = service.rate(1).await?;
     // This opens the sessions.
     service.rate(logs).await?;
@@ -209,9 +242,9 @@ async fn measure(logs: usize, has_sqlite: bool) -> Result {
         "random logs: {all:.0} writes a second, {:.3} of one log's {one:.0}",
         all / one
     );
-    service.write_each_second(logs).await?;
+    let (bytes, share) = service.write_each_second(logs).await?;
     service.hosts[0].until_settled().await?;
-    service.restart_each_host(dir.path()).await?;
+    let restart = service.restart_each_host(dir.path()).await?;
     println!(
         "random logs afterwards: {:.0} writes a second",
         service.rate(logs).await?
@@ -219,6 +252,23 @@ async fn measure(logs: usize, has_sqlite: bool) -> Result {
     for host in service.hosts {
         host.shutdown().await;
     }
+    let kind = if has_sqlite { "of SQLite" } else { "typed" };
+    let name = format!("{} {kind}", grouped(logs as u64));
+    let idle = [
+        ("created a second", created),
+        ("% of a core", idle.share),
+        ("memory, MiB", idle.mebibytes),
+        ("open files", idle.open_files as f64),
+        ("restart, s", restart.as_secs_f64()),
+    ];
+    publish_row("idle-tenants", &name, &idle);
+    let busy = [
+        ("busy: writes a second", all),
+        ("quiet: % of a core", share),
+        ("quiet: ms for a write", 10.0 * share / logs as f64),
+        ("quiet: bytes sent for a write", bytes),
+    ];
+    publish_row("busy-tenants", &name, &busy);
     Ok(())
 }
 

@@ -20,6 +20,7 @@ use quorate_benches::journal::directory;
 use quorate_benches::pauses::Pauses;
 use quorate_benches::raw::{RawFile, RawRelay, RawTcp};
 use quorate_benches::rounds::timed;
+use quorate_load::manual::{publish, side_by_side};
 use quorate_load::rounds::alternate;
 use quorate_paxos::Paxos;
 use quorate_raft::Raft;
@@ -94,6 +95,11 @@ fn main() -> Result<(), Box<dyn Error>> {
         table.push(format!("{clients} clients"), Unit::Rate("commits/s"), rows);
     }
     print!("{table}");
+    let alone: Vec<_> = table.settings().iter().take(3).collect();
+    publish(
+        "latency",
+        &side_by_side(&alone, &["raft", "paxos"], &["no protocol"]),
+    );
     for cluster in [raft, paxos, threaded] {
         cluster.stop();
     }

@@ -6,6 +6,8 @@ mod checked;
 #[cfg(unix)]
 mod ci;
 #[cfg(unix)]
+mod figures;
+#[cfg(unix)]
 mod lab;
 mod long_tests;
 #[cfg_attr(windows, path = "process_windows.rs")]
@@ -38,6 +40,7 @@ Commands:
   tidy        Check the repository's own shape
   loom        Run loom's exhaustive checks of quorate-handoff
   counts      Count the work of a commit and of many logs, and fail if it has grown
+  figures     Measure the figures of the manual, and write their tables; takes over an hour
   semver      Check that the libraries still offer all that the last release did
   sim         Run replicated logs in the simulator, seed by seed, or one seed again: `cargo xtask sim --help`
   explore     Walk through every order in which few things can happen: `cargo xtask explore --help`
@@ -89,7 +92,7 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
             true
         }
         // They read the memory and the processor time of servers from `/proc`.
-        "soak" | "compare" | "overload" if !cfg!(target_os = "linux") => {
+        "soak" | "compare" | "overload" | "figures" if !cfg!(target_os = "linux") => {
             anyhow::bail!("`{verb}` runs only on Linux")
         }
         "demo" | "cluster" | "ci" | "cross" | "wine" | "tidy" | "upgrade" | "long-tests"
@@ -126,7 +129,7 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
                 .collect();
             return ci::run(&words.iter().map(AsRef::as_ref).collect::<Vec<_>>());
         }
-        "cross" | "wine" | "tidy" | "loom" | "upgrade" | "counts" | "semver"
+        "cross" | "wine" | "tidy" | "loom" | "upgrade" | "counts" | "semver" | "figures"
             if !arguments.is_empty() =>
         {
             return Ok(explain(&verb, &arguments[0].to_string_lossy()));
@@ -137,6 +140,8 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
         "upgrade" => run::run(&run::upgrade_line("are_updated_from"))?,
         "counts" => run::run(COUNTS)?,
         "semver" => run::semver()?,
+        #[cfg(unix)]
+        "figures" => figures::run().map(|()| true)?,
         _ => return Ok(refuse_verb(&verb)),
     };
     Ok(u8::from(!succeeds))

@@ -12,6 +12,7 @@ use quorate_benches::journal::directory;
 use quorate_benches::raw::calm;
 use quorate_benches::workloads::{Clusters, Workload};
 use quorate_core::{ApplyContext, ClusterId, Policy, TypedStateMachine};
+use quorate_load::manual::{against_first, publish};
 use quorate_node::{
     Client, Cluster, ClusterClient, ClusterConfig, Host, HostConfig, LogConfig, LogSpec, Node,
     PortConfig, Queryable,
@@ -97,6 +98,9 @@ pub(crate) fn compare(suite: &mut Suite) {
     suite.row_time = Duration::from_secs(4);
     suite.compare("library", "256 tasks", workloads.collect());
     if let Some(running) = running.get() {
+        if let Some(setting) = suite.table.settings().last() {
+            publish("library", &against_first(setting));
+        }
         for (host, cluster) in running.hosts.iter().zip(&running.clusters) {
             runtime.block_on(async { tokio::join!(host.stop(), cluster.shutdown()) });
         }

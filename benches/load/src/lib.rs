@@ -19,6 +19,8 @@ pub mod comparison;
 mod connection;
 mod line;
 mod load_client;
+#[doc(hidden)]
+pub mod manual;
 mod measured;
 mod middle;
 mod open;

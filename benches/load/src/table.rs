@@ -93,7 +93,7 @@ impl Table {
     /// Returns `true` if a column has only numbers, which are aligned to the right.
     fn is_numeric(&self, column: usize) -> bool {
         let mut cells = self.rows[1..].iter().filter_map(|row| row.get(column));
-        cells.all(|cell| cell.is_empty() || cell.parse::<f64>().is_ok())
+        cells.all(|cell| cell.is_empty() || cell.replace(',', "").parse::<f64>().is_ok())
     }
 }
 

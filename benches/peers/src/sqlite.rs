@@ -12,7 +12,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use hiqlite::rusqlite::Connection;
 use quorate::{Cluster, ClusterConfig, LogSpec, NodeId};
-use quorate_load::rounds::{LEGEND, Ratio, alternate, median};
+use quorate_load::comparison::{Comparison, Row, Unit};
+use quorate_load::manual::{publish, side_by_side};
+use quorate_load::rounds::alternate;
 use quorate_sqlite::{Database, Sqlite, params};
 use tokio::runtime::Runtime;
 use tokio::task::{JoinSet, yield_now};
@@ -20,6 +22,7 @@ use tokio::task::{JoinSet, yield_now};
 const CREATE: &str = "CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT)";
 const INSERT: &str = "INSERT INTO notes (text) VALUES ($1)";
 const READ: &str = "SELECT text FROM notes WHERE id = $1";
+const NAMES: [&str; 3] = ["hiqlite", "Quorate", "SQLite alone"];
 const TEXT_BYTES: usize = 100;
 
 /// Parameters of the measurement.
@@ -190,7 +193,8 @@ pub(crate) fn run(plan: &Plan) -> Result<()> {
         Contender::Alone(Arc::new(alone.into())),
     ];
     let time = Duration::from_millis(plan.millis);
-    for work in [Work::Inserts, Work::Reads] {
+    let mut table = Comparison::default();
+    for (work, name) in [(Work::Inserts, "inserts"), (Work::Reads, "reads")] {
         for &clients in &plan.clients {
             let rates = alternate(plan.rounds, &mut contenders, |one| {
                 runtime.block_on(one.rate(work, clients, time))
@@ -199,17 +203,13 @@ pub(crate) fn run(plan: &Plan) -> Result<()> {
                 .into_iter()
                 .map(Result::from_iter)
                 .collect::<Result<_>>()?;
-            println!("{work:?} a second, {clients} clients");
-            println!("  {:14} {:>8.0}", "hiqlite", median(&rates[0]));
-            for (name, rounds) in ["Quorate", "SQLite alone"].iter().zip(&rates[1..]) {
-                println!(
-                    "  {name:14} {:>8.0}  {}",
-                    median(rounds),
-                    Ratio::of(rounds, &rates[0]).describe_rates()
-                );
-            }
+            let setting = format!("{name}, {clients} at a time");
+            table.push(setting, Unit::Rate("calls/s"), Row::each(&NAMES, rates));
         }
     }
-    println!("\n{LEGEND}");
+    print!("{table}");
+    let all: Vec<_> = table.settings().iter().collect();
+    let shown = side_by_side(&all, &["Quorate", "SQLite alone"], &["hiqlite"]);
+    publish("sqlite", &shown);
     Ok(())
 }

@@ -4,7 +4,7 @@
 //! whose program is missing is skipped, unless `CI` is `true` or the step was named.
 
 mod failures;
-mod needs;
+pub(crate) mod needs;
 mod progress;
 mod runner;
 mod seeds;

@@ -13,6 +13,7 @@ use anyhow::Result;
 use quorate_benches::cluster::{CLIENTS, Links, Nodes, Service, closed_loop, current_thread};
 use quorate_benches::comparison::{Comparison, Row, Unit};
 use quorate_core::Durability;
+use quorate_load::manual::{publish, side_by_side};
 use quorate_load::rounds::alternate;
 use quorate_paxos::Paxos;
 use quorate_raft::Raft;
@@ -120,6 +121,9 @@ pub(crate) fn run(plan: &Plan) -> Result<()> {
         table.push(setting, Unit::Rate("commits/s"), rows);
     }
     print!("{table}");
+    let all: Vec<_> = table.settings().iter().collect();
+    let shown = side_by_side(&all, &["raft", "paxos"], &["openraft"]);
+    publish("cluster", &shown);
     for (place, raft, paxos, openraft) in clusters {
         run_on(place, async move {
             raft.stop().await;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use quorate_benches::comparison::{Comparison, Row, Unit};
 use quorate_benches::cores::{Cores, Members, Shape};
 use quorate_benches::rounds::{pace, thread_time};
+use quorate_load::manual::{publish, side_by_side};
 use quorate_load::rounds::alternate;
 use quorate_paxos::Paxos;
 use quorate_raft::Raft;
@@ -62,6 +63,10 @@ pub(crate) fn run(plan: &Plan) {
         }
     }
     print!("{table}");
+    let mut shown: Vec<_> = table.settings().iter().collect();
+    shown.retain(|it| it.name.ends_with(" of 1") || it.name.ends_with(" of 64"));
+    let shown = side_by_side(&shown, &["raft", "paxos"], &["omnipaxos", "raft-rs"]);
+    publish("cores", &shown);
 }
 
 fn contenders(shape: Shape) -> Vec<(&'static str, Box<dyn Cores>)> {

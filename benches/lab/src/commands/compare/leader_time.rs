@@ -8,6 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 use quorate_load::comparison::{Comparison, Row, Unit};
+use quorate_load::manual::{publish, side_by_side};
 use quorate_load::raw::Usage;
 
 use super::contender::Contender;
@@ -50,6 +51,11 @@ pub(crate) async fn measure(plan: &Plan, servers: &Servers) -> Result<String> {
     }
     cluster.delete()?;
     alone.delete()?;
+    let settings: Vec<_> = table.settings().iter().collect();
+    publish(
+        "leader",
+        &side_by_side(&settings, &[&quorate.name()], &[&redis]),
+    );
     let table = table.table();
     Ok(format!(
         "{CONNECTIONS} connections; the leader with all its threads, and one {redis} that stores nothing\n{table}"

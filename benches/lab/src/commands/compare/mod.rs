@@ -6,6 +6,7 @@ mod csv;
 mod faults;
 mod keys;
 mod leader_time;
+mod manual;
 #[cfg(target_os = "linux")]
 pub(crate) mod networks;
 mod parts;
@@ -113,6 +114,7 @@ fn conclude(results: &Results, out: &Path, console: Console) -> Result<bool> {
     let mut files = csv::all(results);
     files.push(("throughput.svg", report::picture(results)));
     report::page(results, console).publish(out, &files)?;
+    manual::publish_all(results);
     for trial in &results.trials {
         let name = results.contenders[trial.contender].name();
         for broken in &trial.broken {
