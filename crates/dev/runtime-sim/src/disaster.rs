@@ -37,10 +37,10 @@ impl Disaster {
         }
         while cluster.id().0 == 1 && !self.is_restored.get() {
             let restored = shared.dice.mistreat(cluster.restore_all(&self.archive));
-            let mut outcome = restored.await;
+            let outcome = restored.await;
             if is_main_refused(outcome.as_ref()) && has_dropped_entries(cluster).await {
                 // Only its entries could show that it is empty. This operator knows that.
-                outcome = Some(cluster.restore_all_replacing(&self.archive).await);
+                let _ = cluster.drop(MAIN).await;
             }
             tracing::info!(?outcome, "`restore_all` has ended");
             self.is_restored.set(matches!(outcome, Some(Ok(_))));

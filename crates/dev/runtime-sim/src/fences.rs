@@ -22,9 +22,19 @@ pub(crate) struct Fences {
     held: RefCell<BTreeMap<NodeId, Option<Position>>>,
 }
 
+/// Takes the fence from a host whose process has ended. Its next one may never get to report.
+struct Holder<'a>(&'a Fences, NodeId);
+
+impl Drop for Holder<'_> {
+    fn drop(&mut self) {
+        self.0.held.borrow_mut().remove(&self.1);
+    }
+}
+
 impl Fences {
     pub(crate) async fn follow(&self, cluster: &Cluster) -> Outcome {
         let mut leadership = cluster.leadership(MAIN).await?;
+        let holder = Holder(self, cluster.id());
         let mut looked_at = elapsed();
         // A host that was paused needs time to learn of its successor.
         let mut running_since = looked_at;
@@ -39,7 +49,7 @@ impl Fences {
             }
             looked_at = elapsed();
             if let Ok(Err(_)) = timeout(LOOK_EVERY, leadership.changed()).await {
-                self.held.borrow_mut().remove(&cluster.id());
+                drop(holder);
                 let end = timeout(OVERLAP_MAX, cluster.stopped()).await;
                 assert!(
                     end.is_ok(),
