@@ -1,6 +1,6 @@
 //! `cargo xtask figures`: measures the figures of the manual at one commit, and writes their tables.
 //!
-//! Each benchmark leaves its tables in the directory that `QUORATE_FIGURES` names. The page has a
+//! Each benchmark leaves its tables in the directory that `FIGURES_DIR` names. The page has a
 //! comment with the name of each table above it. It changes only once all benchmarks have ended.
 
 use std::collections::BTreeMap;
@@ -70,7 +70,7 @@ impl Measurement {
         if matches!(self, Self::Compare) {
             program.arg("--out").arg(dir.join("page"));
         }
-        program.env("QUORATE_FIGURES", dir);
+        program.env("FIGURES_DIR", dir);
         program.env("CARGO_TARGET_DIR", target()?);
         Ok(program)
     }

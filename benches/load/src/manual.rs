@@ -11,7 +11,8 @@ use crate::table::{Table, digits};
 /// # Panics
 /// If the file cannot be written.
 pub fn publish(name: &str, table: &Table) {
-    if let Some(dir) = std::env::var_os("QUORATE_FIGURES") {
+    // The servers inherit it, and would refuse an unknown name that begins with `QUORATE_`.
+    if let Some(dir) = std::env::var_os("FIGURES_DIR") {
         let file = Path::new(&dir).join(format!("{name}.md"));
         std::fs::write(file, table.markdown()).expect("the directory of the figures takes a file");
     }
@@ -62,8 +63,7 @@ pub fn side_by_side(settings: &[&Setting], own: &[&str], peers: &[&str]) -> Tabl
         .chain(names())
         .map(str::to_owned)
         .collect();
-    let first_word = |name: &'_ str| name.split(' ').next().unwrap_or_default().to_owned();
-    let quotient = |peer: &&str| format!("{} / {}", own[0], first_word(peer));
+    let quotient = |peer: &&str| format!("{} / {}", own[0], without_version(peer));
     header.extend(peers.iter().map(quotient));
     let mut table = Table::new(header);
     for setting in settings {
@@ -79,6 +79,11 @@ pub fn side_by_side(settings: &[&Setting], own: &[&str], peers: &[&str]) -> Tabl
         table.row(cells);
     }
     table
+}
+
+fn without_version(name: &str) -> &str {
+    let mut parts = name.split(|letter: char| letter.is_ascii_digit());
+    parts.next().unwrap_or_default().trim_end()
 }
 
 fn variant<'a>(setting: &'a Setting, name: &str) -> Option<&'a Row> {
