@@ -112,7 +112,8 @@ pub(crate) fn run(plan: &Plan) -> Result<()> {
     contenders.retain(|it| plan.only.as_ref().is_none_or(|only| only == &it.name));
     let mut table = Comparison::default();
     for &clients in &plan.clients {
-        let setting = format!("{clients} clients");
+        let plural = if clients == 1 { "" } else { "s" };
+        let setting = format!("{clients} client{plural}");
         eprintln!("measuring {setting}");
         let rates = alternate(plan.rounds, &mut contenders, |it| (it.rate)(clients));
         let rows = contenders.iter().zip(rates);
