@@ -69,6 +69,9 @@ impl Callers {
 
     async fn read(&self) {
         let progress = self.book.follow(format!("the reader of {}", self.name));
+        // A member sends its state to one client at a time, and small pieces make that take seconds.
+        // Readers that kept asking would overload it, so each needs only one copy after the faults.
+        let mut needs_state = true;
         loop {
             let latest = self.book.latest();
             let (options, floor) = match self.dice.below(4) {
@@ -81,9 +84,11 @@ impl Callers {
                 _ => (ReadLevel::Linearizable.into(), latest),
             };
             let tag = self.dice.below(1000);
+            let is_calm = self.dice.is_calm.get();
             let read = async {
                 match self.dice.below(6) {
-                    0 => self.client.state(options).await.map(|state| {
+                    0 if needs_state => self.client.state(options).await.map(|state| {
+                        needs_state = !is_calm;
                         self.book.check_state(&state.reply);
                         Applied {
                             position: state.position,

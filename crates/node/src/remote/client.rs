@@ -205,6 +205,8 @@ impl<S: StateMachine> Client<S> {
 
     /// Returns a copy of the whole state.
     ///
+    /// A member sends its state to one client at a time, and refuses others as overloaded.
+    ///
     /// # Errors
     /// [`ClientError`].
     ///
