@@ -257,18 +257,21 @@ fn log_that_was_dropped_while_its_archive_was_behind_has_no_latest_state() {
 )]
 fn restore_of_all_archived_logs_replaces_an_empty_one_but_discards_no_write() {
     let mut outcomes = [0, 0];
-    simulate(0..12, |world| {
+    simulate(0..16, |world| {
         let store = start(world, 3, "raft");
         world.on(1, async |cluster| {
             write(&cluster, "a", [1]).await?;
             Ok(cluster.until_archived("a").await?)
         });
         lose_all(world, 3);
-        let pause = SECOND / 200 * (1 << world.random(8));
+        // The write comes later with each run, by less than a request to the store takes. So one
+        // falls between the first look at the empty log and its replacement.
+        store.faults().delay = Some(SECOND / 2);
+        let pause = SECOND * 2 / 5 * outcomes.iter().sum::<u32>();
         let is_replaced = world.on(2, async move |cluster| {
             let empty = cluster.create::<List>("a", LogSpec::default()).await?;
             let writer = spawn_local(async move {
-                sleep(pause * 2).await;
+                sleep(pause).await;
                 empty.execute(&(2, String::new())).await.is_ok()
             });
             let restored = cluster.restore_all(&archive_in(&store)).await;

@@ -42,6 +42,20 @@ fn only_linked_objects_count() {
 }
 
 #[test]
+fn log_whose_first_piece_has_no_time_begins_with_its_series() {
+    let names = [
+        "000000000000000_1_piece-1-0_1-0-700",
+        "000000000000900_2_piece-2-900_1-0-700",
+    ];
+    let objects = names.map(|name| Object::parse(name, 0).unwrap());
+    for listed in [&objects[..1], &objects] {
+        let chain = Chain::of(listed);
+        assert_eq!(chain.began(), Some(Timestamp(700)));
+        assert_eq!(chain.spans()[0].first.time, Timestamp(700));
+    }
+}
+
+#[test]
 fn heads_have_these_bytes() {
     let digest = Some(Digest {
         version: 1,
