@@ -18,7 +18,11 @@ const PAGE: &str = "docs/performance.md";
 /// Folder with the page of `compare`, its picture and its data.
 const RESULTS: &str = "docs/results";
 
-const NEEDS: [Need; 3] = [
+/// The runs of real servers on emulated networks, from which a page is printed.
+const REAL_SERVERS: &str = "benches/netsim/src/real-servers.csv";
+
+const NEEDS: [Need; 4] = [
+    Need::new("tc", "tc -V"),
     Need::new("etcd", "etcd --version"),
     Need::new("valkey-server", "valkey-server --version"),
     Need::new("valkey-benchmark", "valkey-benchmark --version"),
@@ -28,17 +32,22 @@ const COMPARE: &str = "compare --quick --rounds 5 --seconds 2 --clients 1,64,256
     --payload 256 --fault kill,one-way,wipe --policy raft --policy paxos --policy primary-backup \
     --parts leader,keys --keys 2000000 --redis valkey-server";
 
+/// The journals of `compare --networks` lie beside its results. The model gives each host a disk of
+/// its own, so they must not share one.
+const IN_MEMORY: &str = "/dev/shm/quorate-networks";
+
 /// A program that publishes tables, with its arguments.
 #[derive(Clone, Copy)]
 enum Measurement {
     Compare,
+    Networks,
     Bench(&'static str),
     Example(&'static str),
     Peers(&'static str),
 }
 
 /// All measurements with their names. Tables with one name are joined in this order.
-const ALL: [(&str, Measurement); 13] = [
+const ALL: [(&str, Measurement); 14] = [
     ("overload", Measurement::Bench("overload")),
     ("library", Measurement::Bench("protocols -- library")),
     ("typed-1000", Measurement::Bench("tenants -- 1000 typed")),
@@ -49,6 +58,7 @@ const ALL: [(&str, Measurement); 13] = [
     ("archived-tenants", Measurement::Bench("archived_tenants")),
     ("latency", Measurement::Example("latency")),
     ("servers", Measurement::Compare),
+    ("networks", Measurement::Networks),
     ("cores", Measurement::Peers("cores")),
     ("cluster", Measurement::Peers("cluster --clients 1,64,1024")),
     ("sqlite", Measurement::Peers("sqlite")),
@@ -61,7 +71,8 @@ impl Measurement {
         const BENCHES: &str = "--package quorate-benches --features archive,sqlite";
         const PEERS: &str = "--manifest-path benches/peers/Cargo.toml --features sqlite";
         let (mut program, line) = match self {
-            Self::Compare => (command(std::env::current_exe()?), COMPARE.to_owned()),
+            Self::Compare => (xtask()?, COMPARE.to_owned()),
+            Self::Networks => (xtask()?, format!("compare --networks --out {IN_MEMORY}")),
             Self::Bench(line) => (cargo(), format!("bench {BENCHES} --bench {line}")),
             Self::Example(name) => (cargo(), format!("run --release {BENCHES} --example {name}")),
             Self::Peers(line) => (cargo(), format!("run --release {PEERS} -- {line}")),
@@ -108,7 +119,26 @@ pub(crate) fn run() -> Result<()> {
             fs::copy(new, file)?;
         }
     }
-    println!("\nWrote {PAGE}. Check its text and the README against the new tables.");
+    write_networks(&kept.join("networks"))?;
+    println!("\nWrote {PAGE} and {RESULTS}. Check their text and the README against the tables.");
+    Ok(())
+}
+
+fn xtask() -> Result<Command> {
+    Ok(command(std::env::current_exe()?))
+}
+
+/// Prints the page on networks anew, with the runs of real servers in `dir`.
+fn write_networks(dir: &Path) -> Result<()> {
+    fs::copy(dir.join("networks.csv"), root().join(REAL_SERVERS))?;
+    let (results, page) = (root().join(RESULTS), dir.join("page"));
+    let mut networks = xtask()?;
+    networks.args(["networks", "--chart"]);
+    networks.arg(results.join("growth.svg"));
+    networks.stdout(fs::File::create(&page)?);
+    let status = process::run(networks)?;
+    ensure!(status.success(), "`cargo xtask networks`: {status}");
+    fs::copy(page, results.join("networks.md"))?;
     Ok(())
 }
 
@@ -121,6 +151,11 @@ fn measure(measurement: Measurement, dir: &Path) -> Result<()> {
     fs::create_dir_all(&running)?;
     let status = process::run(measurement.command(&running)?)?;
     ensure!(status.success(), "{status}");
+    if matches!(measurement, Measurement::Networks) {
+        let runs = Path::new(IN_MEMORY).join("networks.csv");
+        fs::copy(runs, running.join("networks.csv"))?;
+        fs::remove_dir_all(IN_MEMORY)?;
+    }
     Ok(fs::rename(running, dir)?)
 }
 
