@@ -65,19 +65,6 @@ The model's processors take no time, and its full queues drop no packets. Real s
 - **Short round trips.** In `room` and `partition`, and with the acknowledgement `one`, the
   processors limit real servers. Their rates are lower than the model's, and vary from run to run.";
 
-/// Figures of real servers, as [`REAL_GROWTH`] describes.
-#[rustfmt::skip]
-const REAL_SIZES: [Size; 2] = [
-    Size { hosts: 3, rate: 169.0, share: 1.0 },
-    Size { hosts: 6, rate: 326.0, share: 0.5 },
-];
-
-const REAL_GROWTH: &str = "\
-The real servers had the same load, each in a network namespace whose link `tc tbf` limited. They
-grew from three to six with `ADD`, `SPLIT` and `REBALANCE`, and were rebalanced before each
-measurement. Their figures are medians of three clusters, and their share is that of the keys. The
-simulated figures are those of one seed.";
-
 const METHOD: &str = "\
 ## Method
 
@@ -160,18 +147,12 @@ fn more_hosts(sizes: &[Size]) -> String {
         ..
     } = growth::condition(1);
     let (kilobytes, unsharded) = (value / 1000, growth::unsharded().rate);
-    let real = |size: &Size, cell: fn(&Size) -> String| {
-        let real = REAL_SIZES.iter().find(|real| real.hosts == size.hosts);
-        real.map(cell).unwrap_or_default()
-    };
-    let rate = |size: &Size| format!("{:.0}", size.rate);
-    let share = |size: &Size| format!("{:.2}", size.share);
     let columns = Columns::<&Size>::new()
         .add("hosts", |size| size.hosts)
-        .add("writes/s", |size| rate(size))
-        .add("largest share of the data", |size| share(size))
-        .add("real: writes/s", |size| real(size, rate))
-        .add("largest share", |size| real(size, share));
+        .add("writes/s", |size| format!("{:.0}", size.rate))
+        .add("largest share of the data", |size| {
+            format!("{:.2}", size.share)
+        });
     let table = columns.table(sizes).markdown();
     format!(
         "\
@@ -185,12 +166,10 @@ shard. The three copies and the leader of each shard are spread evenly.
 
 A host sends at most {mbit} Mbit/s, for all its logs together. For each host, {clients} clients write values
 of {kilobytes} kB to random keys, at the leader of the key's shard. Only the result of each step is
-simulated. `cargo xtask networks --chart docs/results/growth.svg` draws the chart.
+simulated, with one seed. `cargo xtask networks --chart docs/results/growth.svg` draws the chart.
 
 Without shards, three hosts acknowledge {unsharded:.0} writes a second, because only one of them leads. With
 shards, every host leads some, and every link is full.
-
-{REAL_GROWTH}
 
 {table}"
     )

@@ -558,6 +558,33 @@ fn a_move_waits_for_a_host_that_reports_while_its_disk_is_slow() {
 }
 
 #[test]
+fn a_new_copy_gets_its_vote_only_once_it_has_applied_the_log() {
+    let Some(mut state) = running(HISTORY, &[1], 0).log else {
+        panic!("it runs");
+    };
+    let (own, new) = (NodeId(1), NodeId(2));
+    state.configuration = Arc::new(Configuration::founding(&[own], &[new]));
+    state.peers.push(crate::Peer {
+        id: new,
+        matched: state.status.last,
+        silent_for: std::time::Duration::ZERO,
+    });
+    let step = |live| {
+        let members = members::Members {
+            own,
+            state: &state,
+            reached: vec![own, new],
+            whole: vec![own, new],
+            live,
+            behind: Vec::new(),
+        };
+        members.step(&[own, new])
+    };
+    assert!(matches!(step(vec![own]), members::Step::WaitFor(host) if host == new));
+    assert!(matches!(step(vec![own, new]), members::Step::Share(hosts, _) if hosts == [new]));
+}
+
+#[test]
 fn a_copy_is_live_once_it_has_applied_a_recent_commit_index_of_its_leader() {
     use crate::Standing::{CatchingUp, Live, Stalled};
     let mut bench = Bench::new(Some(running(HISTORY, &[1, 2], 0)), |log| {

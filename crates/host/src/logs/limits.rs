@@ -34,7 +34,7 @@ impl Pressure {
         let refuses = exceeds(budget / 2);
         let shrinks = refuses || (logs > 1 && exceeds(budget / 4));
         Self {
-            // A member that died while it fetched a snapshot must not keep the log refusing.
+            // A log that refuses commands cannot wait for more of them before its next snapshot.
             shrinks: shrinks.then(|| if refuses { 0 } else { budget / 8 / logs }),
             refuses,
             is_spared: own <= budget / 4 / logs.max(1),
