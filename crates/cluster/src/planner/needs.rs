@@ -262,13 +262,15 @@ impl Case<'_> {
     fn named(&self) -> Need {
         let (wanted, log) = (&self.log.wanted_hosts, self.log);
         let is_heard = |host: &NodeId| self.view.heard.report(*host).is_some();
-        // The leader gives up no working copy while a silent one stays.
-        let costs_a_copy = wanted.iter().filter(|host| is_heard(host)).count()
-            < log.hosts.iter().filter(|host| is_heard(host)).count();
-        // A move that was undone may have taken its vote, which a silent host cannot get back.
-        let votes = |host: &NodeId| self.view.voters(self.copy, log)[0].contains(host);
+        let heard_of = |hosts: &[NodeId]| hosts.iter().filter(|host| is_heard(host)).count();
+        // A silent host cannot get a vote, and the leader gives up no working voter while it stays.
+        let may_stay_silent = |host: &NodeId| {
+            // After a move that was undone, these differ from the hosts of the log.
+            let voters = &self.view.voters(self.copy, log)[0];
+            voters.contains(host) && heard_of(wanted) >= heard_of(voters)
+        };
         let is_fit = |host: &NodeId| {
-            let may_stay = is_heard(host) || (!costs_a_copy && votes(host));
+            let may_stay = is_heard(host) || may_stay_silent(host);
             (log.hosts.contains(host) && may_stay) || self.view.can_take(*host, log)
         };
         match wanted.iter().find(|host| !is_fit(host)) {

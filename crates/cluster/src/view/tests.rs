@@ -322,11 +322,19 @@ fn a_log_without_a_leader_names_the_silent_host_that_a_move_has_given_a_vote() {
 
 #[test]
 fn a_move_that_keeps_a_silent_host_waits_only_if_it_would_cost_a_working_copy() {
-    for (hosts, waits) in [(&[1, 3][..], true), (&[1, 3, 4], false)] {
+    // An earlier move that was undone has left the log with other voters in the last two cases.
+    let cases: [(&[u64], &[u64], bool); 4] = [
+        (&[1, 2, 3], &[1, 3], true),
+        (&[1, 2, 3], &[1, 3, 4], false),
+        (&[1, 2, 3, 4], &[1, 3, 4], true),
+        (&[1, 2, 4], &[1, 3, 4, 5], true),
+    ];
+    for (voters, hosts, waits) in cases {
         let mut bench = Bench::new(&[1, 2, 3]);
         bench.reports.remove(&3);
+        bench.progress(1, COPY).voters = vec![ids(voters)];
         bench.order(Order::Move(COPY.log, ids(hosts)));
-        assert_eq!(bench.run(10).is_empty(), waits, "{hosts:?}");
+        assert_eq!(bench.run(10).is_empty(), waits, "{voters:?} to {hosts:?}");
     }
 }
 
