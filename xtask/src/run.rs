@@ -90,7 +90,7 @@ pub(crate) fn loom() -> Result<bool> {
 /// Compares the published crates with those of the last release. Returns `true` if nothing is missing.
 pub(crate) fn semver() -> Result<bool> {
     const LAST_RELEASE: &str = "4ca77fbd";
-    const NEW_CRATES: [&str; 0] = [];
+    const NEW_CRATES: [&str; 1] = ["quorate-console"];
     let mut command = cargo();
     command
         .args(["semver-checks", "--workspace", "--release-type", "minor"])
