@@ -406,3 +406,20 @@ impl Call {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_fence_stands_after_a_crash() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || Stops::open(dir.path().to_owned()).unwrap();
+        let (copy, other) = (CopyId::new(LogId::new(1), 0), CopyId::new(LogId::new(3), 0));
+        open().fence(copy, LogId::new(2)).await.unwrap();
+
+        let restarted = open();
+        assert_eq!(restarted.admit(copy).err().as_deref(), Some(FENCED));
+        assert!(restarted.admit(other).is_ok());
+    }
+}
