@@ -337,8 +337,12 @@ fn a_preferred_host_of_an_older_release_leads_again_after_a_cut() {
 
 #[test]
 fn a_follower_learns_a_lost_commit_index_although_it_keeps_reading() {
+    let read = |ticket| Request::Read(Ticket(ticket), ReadLevel::Linearizable.into());
     for policy in ELECTED {
         let mut hosts = Hosts::idle(policy);
+        // The first read after a pause asks for the commit index by itself.
+        hosts.all[2].ask(read(0));
+        hosts.pass(1000);
         hosts.all[0].write();
         hosts.pass(1);
         hosts.cut = vec![(0, 2)];
@@ -346,9 +350,8 @@ fn a_follower_learns_a_lost_commit_index_although_it_keeps_reading() {
         let status = hosts.all[2].replica().status();
         assert!(status.committed < status.last);
         hosts.cut.clear();
-        for ticket in 0..20 {
-            let level = ReadLevel::Linearizable.into();
-            hosts.all[2].ask(Request::Read(Ticket(ticket), level));
+        for ticket in 1..=20 {
+            hosts.all[2].ask(read(ticket));
             hosts.pass(50);
         }
         assert_eq!(hosts.all[2].replica().machine().count, 1);
