@@ -253,7 +253,7 @@ fn check_variables(run: &clap::Command) -> Result {
             .any(|setting| setting.get_env() == Some(&name));
         let name = name.to_string_lossy();
         if name.starts_with(PREFIX) && !is_known {
-            let why = format_args!("the variable {name} is no setting: `run --help` lists them");
+            let why = format!("the variable {name} is no setting: `run --help` lists them");
             return Err(invalid(why));
         }
     }

@@ -26,7 +26,7 @@ pub(crate) async fn connect(dir: &Path) -> Result<Link> {
             io::ErrorKind::PermissionDenied => "run this as the host's user, or as root",
             _ => "start the host, or name its directory with --dir",
         };
-        let why = format_args!("no host answers in {} ({error}): {advice}", dir.display());
+        let why = format!("no host answers in {} ({error}): {advice}", dir.display());
         Failure::new(UNAVAILABLE, why)
     })?;
     link.peer.send(&Frame::Hello(VERSION)).await?;

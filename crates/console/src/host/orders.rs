@@ -250,8 +250,7 @@ impl Session {
     async fn promote(&mut self, name: &str, host: Option<u64>, is_forced: bool) -> Result {
         let own = self.cluster().id();
         if let Some(host) = host.filter(|host| *host != own.0) {
-            let why =
-                format_args!("this is host {own}: run the command on the machine of host {host}");
+            let why = format!("this is host {own}: run the command on the machine of host {host}");
             return Err(Failure::refused(why));
         }
         let log = self.log(name).await?;

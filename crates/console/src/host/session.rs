@@ -112,7 +112,7 @@ impl Session {
     pub(super) async fn confirm_for(&mut self, log: &LogHealth, warning: String) -> Result {
         self.confirm(warning).await?;
         if self.log(&log.name).await?.id != log.id {
-            let why = format_args!(
+            let why = format!(
                 "log {:?} was replaced meanwhile: nothing was changed",
                 log.name
             );
