@@ -165,6 +165,7 @@ impl Client<'_> {
     /// Returns a new folder in `parent`, which lasts until the command ends. Only this user can
     /// enter it.
     fn folder_in(&self, parent: &Path) -> Result<PathBuf> {
+        #[cfg_attr(not(unix), expect(unused_mut))]
         let mut builder = tempfile::Builder::new();
         #[cfg(unix)]
         builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
