@@ -46,9 +46,9 @@ command needs Linux with `ip` and `tc`, and no root where users may create names
   cluster, and the policies take turns. Real figures are medians of three runs.
 - Primary-backup runs as a data set of a cluster that [manages itself](../server/shards.md), so that the
   cluster promotes a backup.
-- All servers and clients shared two cores of an Intel Xeon with other work, on Linux with BBR as
-  TCP's congestion control. The journals were in memory (`--out` on a tmpfs), because the model
-  gives each host a disk of its own.
+- The servers had version 0.1.5. They shared two cores of an AMD EPYC with their clients and with
+  other work, on Linux with BBR as TCP's congestion control. The journals were in memory (`--out` on
+  a tmpfs), because the model gives each host a disk of its own.
 
 ### Where the model is off
 
@@ -57,13 +57,14 @@ The model's processors take no time, and its full queues drop no packets. Real s
 - **Relaying of small values.** A real server joins the commands that wait for it into one batch,
   whereas the model sends each command by itself. With `auto` and `mixed`, one follower passes a
   whole batch on to all others, and a large batch takes longer. So in `replicas`, real servers gain
-  less than half of what the model shows.
+  only a half to three quarters of what the model shows.
 - **Lost messages.** Batches also mean fewer messages, and so fewer losses. In `lost-messages`, real
   Raft suffers less than the model shows, and the lead of Multi-Paxos is smaller.
-- **Full links.** In `narrow3` and `narrow5`, real servers that relay reach up to a sixth less than
-  the model. Their median latency is the model's, but their slowest requests take longer.
-- **Short round trips.** In `room` and `partition`, and with the acknowledgement `one`, the
-  processors limit real servers. Their rates are lower than the model's, and vary from run to run.";
+- **Full links.** In `narrow3` and `narrow5`, real servers that relay reach nearly the model's rate,
+  but their slowest requests take longer.
+- **Short round trips.** In `room` and `partition`, and with the acknowledgement `one`, the model
+  waits for syncs of 1 ms, which a journal in memory lacks. So real servers are faster there. Their
+  processors limit them, and their rates vary from run to run.";
 
 const METHOD: &str = "\
 ## Method
