@@ -567,7 +567,7 @@ fn a_new_copy_gets_its_vote_only_once_it_has_applied_the_log() {
     state.peers.push(crate::Peer {
         id: new,
         matched: state.status.last,
-        silent_for: std::time::Duration::ZERO,
+        silent_for: Duration::ZERO,
     });
     let step = |live| {
         let members = members::Members {

@@ -413,10 +413,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_fence_stands_after_a_crash() {
-        let dir = tempfile::tempdir().unwrap();
-        let open = || Stops::open(dir.path().to_owned()).unwrap();
+        let dir = tempfile::tempdir().expect("a directory");
+        let open = || Stops::open(dir.path().to_owned()).expect("it opens");
         let (copy, other) = (CopyId::new(LogId::new(1), 0), CopyId::new(LogId::new(3), 0));
-        open().fence(copy, LogId::new(2)).await.unwrap();
+        open()
+            .fence(copy, LogId::new(2))
+            .await
+            .expect("it is stored");
 
         let restarted = open();
         assert_eq!(restarted.admit(copy).err().as_deref(), Some(FENCED));
