@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate::core::Protocol;
 use quorate::simulation::internals::reach;
 use quorate::simulation::{Outcome, Simulation, elapsed};
-use quorate::{Cluster, ClusterError, ErrorKind, LogSpec, NodeId, ReadCopies, ReadLevel};
+use quorate::{Client, Cluster, ClusterError, ErrorKind, LogSpec, NodeId, ReadCopies, ReadLevel};
 use quorate_cluster::Catalog;
 use quorate_runtime_sim::fragile::Fragile;
 use quorate_runtime_sim::list::List;
@@ -24,6 +24,20 @@ const ELECTED_WITHIN: Duration = Duration::from_millis(1800);
 const PROMOTED_WITHIN: Duration = Duration::from_millis(7500);
 /// Time in which a few small logs leave a host.
 const DRAINED_WITHIN: Duration = Duration::from_secs(120);
+/// Time after which a copy that is live has also made its host ready.
+const READY_WITHIN: Duration = Duration::from_secs(5);
+
+pub(crate) fn check_readiness(world: &mut Simulation, shared: &Shared) {
+    let deadline = world.elapsed() + READY_WITHIN;
+    for host in 1..=shared.hosts {
+        while let Err(why) = world.on(host, async |cluster| Ok(cluster.ready().await)) {
+            assert!(
+                world.elapsed() < deadline,
+                "the health is true: the cluster has settled, but host {host} is not ready: {why}"
+            );
+        }
+    }
+}
 
 /// Gives the main log three named hosts and a policy, and checks that it gets them.
 pub(crate) fn check_goals(world: &mut Simulation, shared: &Rc<Shared>) {
@@ -61,12 +75,7 @@ pub(crate) fn check_goals(world: &mut Simulation, shared: &Rc<Shared>) {
             history_of(&found.await?) == history_of(&known),
             "`create` finds a log by its first policy"
         );
-        let floor = shared.book.latest().index;
-        let last = cluster.last_index(MAIN).await?;
-        assert!(
-            last.0 > floor,
-            "the last index is behind all writes: {last} is not behind {floor}"
-        );
+        check_wrong_commands(&known).await;
         check_refusals(&cluster).await
     });
 }
@@ -86,6 +95,18 @@ async fn set_three_copies(cluster: &Cluster) -> Outcome {
         cluster.set_copies(&log.name, 3).await?;
     }
     Ok(())
+}
+
+/// The checks of the log's state would find such a command if it were applied.
+async fn check_wrong_commands(log: &Client<List>) {
+    let too_large = log.execute(&(0, "x".repeat(1 << 20))).await.err();
+    let undecodable = log.propose(vec![0xff; 3]).await.err();
+    for error in [too_large, undecodable] {
+        assert!(
+            (error.as_ref()).is_some_and(|it| !it.is_retryable() && !it.may_have_applied()),
+            "a wrong command is refused: it gives {error:?}"
+        );
+    }
 }
 
 async fn check_refusals(cluster: &Cluster) -> Outcome {

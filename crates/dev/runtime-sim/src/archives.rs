@@ -66,8 +66,60 @@ impl Archives {
             .upload_every(Duration::from_secs(1))
     }
 
+    pub(crate) async fn on_host(self: Rc<Self>, cluster: Cluster, book: Rc<Book>) {
+        tokio::join!(self.watch(&cluster), self.call(&cluster, &book));
+    }
+
+    /// Uses the archive while its store fails, and while the leaders upload and delete.
+    async fn call(&self, cluster: &Cluster, book: &Book) {
+        while !self.dice.is_calm.get() {
+            sleep(self.dice.millis(20_000)).await;
+            let call = async {
+                match self.dice.below(8) {
+                    0 => drop(cluster.renew_archive(MAIN).await),
+                    1..4 => self.read_recent_state(book).await,
+                    _ => self.await_upload(cluster, book).await,
+                }
+            };
+            self.dice.mistreat(call).await;
+        }
+    }
+
+    async fn await_upload(&self, cluster: &Cluster, book: &Book) {
+        let floor = book.latest().index;
+        let Ok(position) = cluster.until_archived(MAIN).await else {
+            return;
+        };
+        let spans = self.frozen().spans(MAIN).await.unwrap_or_default();
+        let end = spans.last().map(|span| span.last.position);
+        assert!(
+            position.0 >= floor && end >= Some(position),
+            "what is called archived can be restored: {position} follows {floor}, and the archive has {spans:?}"
+        );
+    }
+
+    async fn read_recent_state(&self, book: &Book) {
+        let item = book.latest_since(self.dice.millis(15_000));
+        let (moment, offline) = (at(item.index), offline());
+        let restored = self.for_uploads.state::<List>(MAIN, moment, &offline);
+        match restored.await {
+            Ok(restored) => {
+                book.check_state(&restored);
+                assert!(
+                    restored.last() == item,
+                    "a restore gives the state that the log had: not at {moment}, where it ends with {:?}",
+                    restored.last()
+                );
+            }
+            Err(error @ (ArchiveError::Damaged(_) | ArchiveError::State(_))) => {
+                panic!("a sound archive can be read: {error}")
+            }
+            Err(_) => {}
+        }
+    }
+
     /// Compares the health of a host with the store, again and again.
-    pub(crate) async fn watch(self: Rc<Self>, cluster: Cluster) {
+    async fn watch(&self, cluster: &Cluster) {
         loop {
             sleep(self.dice.millis(2000)).await;
             if !self.dice.is_calm.get() && self.dice.one_in(150) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate::simulation::elapsed;
 use quorate::simulation::internals::reach;
-use quorate::{Applied, Client, ClientError, ReadLevel};
+use quorate::{Applied, Client, ClientError, FeedCursor, ReadLevel};
 use quorate_runtime_sim::list::{Item, List};
 
 use crate::errors::check_kind;
@@ -22,13 +22,17 @@ pub(crate) struct Book {
     seen: RefCell<BTreeMap<usize, (Item, Duration)>>,
     /// Commands that will never be applied, by the word of their errors.
     refused: RefCell<BTreeMap<u64, ClientError>>,
+    /// The log time of each index that a feed or a state has shown.
+    times: RefCell<BTreeMap<u64, u64>>,
+    /// A recent cursor of one of its feeds.
+    pub(crate) cursor: Cell<Option<FeedCursor>>,
     /// The living clients.
     progress: RefCell<Vec<Weak<Progress>>>,
     /// `true` once no further command may be sent.
     pub(crate) is_closed: Cell<bool>,
     /// `true` once an operator has begun to drop or replace the log.
     pub(crate) may_end: Cell<bool>,
-    /// `true` once a replacement has succeeded.
+    /// `true` once it was replaced or dropped, and all hosts have to know that.
     pub(crate) is_replaced: Cell<bool>,
 }
 
@@ -79,6 +83,19 @@ impl Book {
         if let Some(error) = self.refused.borrow().get(&item.id) {
             panic!("`may_have_applied` is true to its word: {item:?} had failed with: {error}");
         }
+    }
+
+    /// Returns the item at this place, if anybody has seen it.
+    pub(crate) fn item(&self, length: usize) -> Option<Item> {
+        self.seen.borrow().get(&length).map(|(item, _)| *item)
+    }
+
+    pub(crate) fn see_time(&self, index: u64, time: u64) {
+        let known = *self.times.borrow_mut().entry(index).or_insert(time);
+        assert!(
+            known == time,
+            "a command has one log time: {index} has {time} and {known}"
+        );
     }
 
     /// Checks the result of a read that began when `floor` was the latest item.
@@ -153,8 +170,9 @@ impl Book {
     /// Checks a whole state against all that was seen.
     pub(crate) fn check_state(&self, list: &List) {
         let mut ids = BTreeSet::new();
-        for item in &list.items {
+        for (item, time) in list.items.iter().zip(&list.times) {
             self.see(*item, "a state");
+            self.see_time(item.index, *time);
             assert!(
                 ids.insert(item.id),
                 "commands count once: {item:?} is the second"
@@ -175,11 +193,14 @@ impl Book {
         Ok(reply)
     }
 
+    /// Returns `true` if this log has applied the item itself, and no restore has brought it.
+    pub(crate) fn is_own(&self, item: Item) -> bool {
+        self.sent.borrow().contains_key(&item.id)
+    }
+
     /// Returns the items with which a restore has begun this log.
     pub(crate) fn inherited<'a>(&self, list: &'a List) -> &'a [Item] {
-        let sent = self.sent.borrow();
-        let is_foreign = |item: &Item| !sent.contains_key(&item.id);
-        let place = list.items.iter().rposition(is_foreign);
+        let place = list.items.iter().rposition(|item| !self.is_own(*item));
         &list.items[..place.map_or(0, |place| place + 1)]
     }
 

@@ -4,8 +4,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use quorate::simulation::elapsed;
-use quorate::{Applied, Client, ClientError, Feed, FeedError, Position, ReadLevel};
+use quorate::{Applied, Client, ClientError, Feed, FeedError, Position, ReadLevel, SessionConfig};
 use quorate_runtime_sim::list::{Item, List};
 use tokio::time::sleep;
 
@@ -17,6 +18,9 @@ const BOUND: Duration = Duration::from_millis(500);
 /// Pause after an error. A call that fails on its own host takes no virtual time.
 const AFTER_ERROR: Duration = Duration::from_millis(50);
 
+/// Largest number of the commands that a writer sends at once.
+const BURST_MAX: u64 = 16;
+
 /// The callers within one process.
 pub(crate) struct Callers {
     pub(crate) name: String,
@@ -24,6 +28,7 @@ pub(crate) struct Callers {
     pub(crate) book: Rc<Book>,
     /// Commands have less than two to the power of this many bytes.
     pub(crate) size_bits: u64,
+    pub(crate) timeouts: SessionConfig,
     pub(crate) dice: Rc<Dice>,
 }
 
@@ -46,6 +51,22 @@ impl Callers {
         sleep(AFTER_ERROR).await;
     }
 
+    /// Awaits a call that has a deadline. A time in which nobody polls it counts as a second.
+    async fn in_time<T>(&self, call: impl Future<Output = T>) -> T {
+        // After the deadline, a client may still ask why the log is down.
+        let limit = self.timeouts.deadline + self.timeouts.patience * 2;
+        let overdue = async {
+            for _ in 0..=limit.as_secs() {
+                sleep(Duration::from_secs(1)).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            outcome = call => outcome,
+            () = overdue => panic!("no client hangs: a call of {} outlasts its deadline", self.name),
+        }
+    }
+
     async fn write(&self) {
         let progress = self.book.follow(format!("a writer of {}", self.name));
         while !self.book.is_closed.get() {
@@ -54,16 +75,32 @@ impl Callers {
                 sleep(self.dice.millis(1000)).await;
                 continue;
             }
-            let id = self.book.next_id();
-            let floor = self.book.latest();
-            let command = (id, "x".repeat(1 << self.dice.below(self.size_bits)));
-            if let Some(outcome) = self.dice.mistreat(self.client.execute(&command)).await {
-                if let Ok(applied) = &outcome {
-                    progress.length.set(applied.reply.length);
+            let has_bursts = self.dice.has(Subject::Bursts) && !self.dice.is_calm.get();
+            match self.dice.below(40) {
+                0 if has_bursts => {
+                    let burst = 0..=self.dice.below(BURST_MAX);
+                    join_all(burst.map(|_| self.write_once(&progress))).await;
                 }
-                self.book.on_written(id, floor, outcome);
+                // The other callers share its session.
+                1 => drop(self.dice.mistreat(self.client.clone().close()).await),
+                _ => self.write_once(&progress).await,
             }
             self.dice.think(1500).await;
+        }
+    }
+
+    async fn write_once(&self, progress: &Progress) {
+        let id = self.book.next_id();
+        let floor = self.book.latest();
+        let command = (id, "x".repeat(1 << self.dice.below(self.size_bits)));
+        let call = self.in_time(self.client.execute(&command));
+        if let Some(outcome) = self.dice.mistreat(call).await {
+            if let Ok(applied) = &outcome {
+                progress
+                    .length
+                    .update(|seen| seen.max(applied.reply.length));
+            }
+            self.book.on_written(id, floor, outcome);
         }
     }
 
@@ -95,8 +132,8 @@ impl Callers {
                             reply: (tag, state.reply.last()),
                         }
                     }),
-                    1..4 => self.client.read(options, &tag).await,
-                    _ => self.client.query(&tag).await,
+                    1..4 => self.in_time(self.client.read(options, &tag)).await,
+                    _ => self.in_time(self.client.query(&tag)).await,
                 }
             };
             match self.dice.mistreat(read).await {
@@ -117,7 +154,7 @@ impl Callers {
             return;
         }
         let progress = self.book.follow(format!("the feed of {}", self.name));
-        let mut feed = self.client.feed(Position(1));
+        let mut feed = self.begin_feed(&progress);
         loop {
             let length = progress.length.get() + 1;
             match self.dice.mistreat(feed.next()).await {
@@ -128,6 +165,8 @@ impl Callers {
                         index: entry.position.0,
                     };
                     self.book.see(item, "a feed");
+                    let time = entry.time.unwrap_or_default();
+                    self.book.see_time(item.index, time.0);
                     progress.length.set(length);
                 }
                 Some(Err(FeedError::Dropped(_))) => self.skip(&mut feed, &progress).await,
@@ -142,9 +181,26 @@ impl Callers {
                 None => {}
             }
             if self.dice.below(20) == 0 {
+                self.book.cursor.set(Some(feed.cursor()));
                 feed = self.client.resume_feed(feed.cursor());
             }
         }
+    }
+
+    /// Begins a feed at the first index, at that of a recent item, or just behind that.
+    fn begin_feed(&self, progress: &Progress) -> Feed<List> {
+        let back = self.dice.below(20) as usize;
+        let recent = self
+            .book
+            .item(self.book.latest().length.saturating_sub(back));
+        let recent = recent.filter(|item| self.book.is_own(*item));
+        let (from, length) = match (self.dice.below(3), recent) {
+            (0, Some(item)) => (item.index, item.length - 1),
+            (1, Some(item)) => (item.index + 1, item.length),
+            _ => (1, 0),
+        };
+        progress.length.set(length);
+        self.client.feed(Position(from))
     }
 
     async fn skip(&self, feed: &mut Feed<List>, progress: &Progress) {

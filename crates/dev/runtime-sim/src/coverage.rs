@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use quorate::simulation::internals::PHASES;
 use quorate_runtime_sim::store::UPLOADS;
 
-const WITHOUT_ARCHIVE: [&str; 9] = [
+const WITHOUT_ARCHIVE: [&str; 11] = [
     "a call meets a full disk",
     "a call meets an overload",
     "a client is told that its log is gone",
@@ -17,6 +17,8 @@ const WITHOUT_ARCHIVE: [&str; 9] = [
     "a log is replaced",
     "a migration fails",
     "a restore is cancelled",
+    "a switch of the version waits",
+    "a version is switched under faults",
 ];
 const WITH_ARCHIVE: [&str; 5] = [
     "a cluster is restored",

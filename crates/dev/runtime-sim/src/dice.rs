@@ -25,6 +25,8 @@ pub(crate) enum Subject {
     Backups,
     Tenants,
     Sqlite,
+    Versions,
+    Bursts,
 }
 
 pub(crate) struct Dice {

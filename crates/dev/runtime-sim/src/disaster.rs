@@ -15,6 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::archives::Archives;
 use crate::bank::BANK;
+use crate::rollout::{LEASES, check_version};
 use crate::scene::{MAIN, Shared};
 use crate::tenants::states;
 
@@ -113,6 +114,7 @@ pub(crate) fn run(world: &mut Simulation, shared: &Rc<Shared>, archives: &Archiv
     world.settle();
 
     let bank = shared.bank.clone();
+    let has_leases = shared.rollout.is_some();
     world.on(2, async move |cluster| {
         let after = (states(&cluster).await?, policies(&cluster));
         assert!(
@@ -123,6 +125,10 @@ pub(crate) fn run(world: &mut Simulation, shared: &Rc<Shared>, archives: &Archiv
         );
         if let Some(bank) = bank {
             bank.check(&cluster, BANK).await?;
+        }
+        if has_leases {
+            check_version(&cluster.log(LEASES).await?, 2).await?;
+            check_version(&cluster.create("new", LogSpec::default()).await?, 1).await?;
         }
         Ok(())
     });

@@ -5,3 +5,7 @@ pub mod fragile;
 pub mod gray;
 pub mod list;
 pub mod store;
+
+/// The system's allocator would take a tenth of each run.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -13,6 +13,7 @@
 //! | `leftovers.rs` | the catalog and the files of each host at the end |
 //! | `restores.rs`, `tenants.rs` | orders that give a name another log, and the checks of those logs |
 //! | `bank.rs` | a tenant on SQLite |
+//! | `rollout.rs`, `leases.rs` | a tenant that gets a new version, and its state machine, whose entries expire |
 //! | `afterwards.rs` | orders and a failover after the faults |
 //! | `stopping.rs`, `fragile.rs` | a command that stops its log, and the state machine that fails at it |
 //! | `gray/` | faults that stand, the truth of the health, and an operator who takes its steps |
@@ -30,10 +31,12 @@ mod dice;
 mod disaster;
 mod errors;
 mod fences;
+mod leases;
 mod led;
 mod leftovers;
 mod operator;
 mod restores;
+mod rollout;
 mod scene;
 mod stopping;
 mod tenants;

@@ -71,7 +71,10 @@ impl Operator {
             let _busy = Rc::clone(&self.shared.busy);
             match self.dice.pick(subjects).filter(|_| self.is_on_duty()) {
                 None => {}
-                Some(Subject::Backups) => self.interrupt_backups().await,
+                Some(Subject::Backups) => {
+                    self.dice.mistreat(self.check_last_index()).await;
+                    self.interrupt_backups().await;
+                }
                 Some(subject) => {
                     let catalog = self.cluster.catalog();
                     let names: Vec<_> = catalog.logs.values().map(|log| &*log.name).collect();
@@ -79,6 +82,16 @@ impl Operator {
                     self.change(subject, any.unwrap_or(MAIN)).await;
                 }
             }
+        }
+    }
+
+    async fn check_last_index(&self) {
+        let floor = self.shared.book.latest().index;
+        if let Ok(last) = self.cluster.last_index(MAIN).await {
+            assert!(
+                last.0 > floor,
+                "the last index is behind all writes: {last} is not behind {floor}"
+            );
         }
     }
 

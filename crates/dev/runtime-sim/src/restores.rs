@@ -265,6 +265,8 @@ impl Operator {
             outcome = self.cluster.drop(name) => outcome,
         };
         note_outcome(tenant, outcome)?;
+        // Under faults, a host that is cut off may not know of the drop.
+        book.is_replaced.set(self.shared.has_settled.get());
         tenant.dropped.replace(Some(book));
         // The health may not show yet that a host has just become silent.
         let unaware: Vec<_> = heard

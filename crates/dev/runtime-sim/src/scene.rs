@@ -24,8 +24,10 @@ use crate::dice::{Dice, IDLE_MAX, Subject};
 use crate::disaster::{self, Disaster};
 use crate::errors::{HAS_FULL_DISKS, LEAVING, check_kind};
 use crate::fences::Fences;
+use crate::leases::Leases;
 use crate::led::LedTasks;
 use crate::operator::{Operator, undo_impossible_goals};
+use crate::rollout::{LEASES, Rollout};
 use crate::stopping::Stopping;
 use crate::tenants::{Tenants, visit};
 use crate::{afterwards, leftovers};
@@ -49,6 +51,7 @@ pub(crate) struct Shared {
     pub(crate) book: Rc<Book>,
     pub(crate) tenants: Tenants,
     pub(crate) bank: Option<Rc<Bank>>,
+    pub(crate) rollout: Option<Rc<Rollout>>,
     pub(crate) archives: Option<Rc<Archives>>,
     pub(crate) fences: Fences,
     /// Time until which operators give orders.
@@ -61,6 +64,8 @@ pub(crate) struct Shared {
     /// `true` if orders may leave a log fewer than three copies. No disk is lost then, because such an
     /// order may take effect before anybody can know of the loss.
     pub(crate) has_few_copies: bool,
+    /// `true` once the faults have ended, and all hosts have caught up.
+    pub(crate) has_settled: Cell<bool>,
     pub(crate) disaster: RefCell<Option<Rc<Disaster>>>,
     /// `true` once the main log has a policy that loses no write.
     is_open: Cell<bool>,
@@ -73,7 +78,12 @@ pub(crate) struct Shared {
     replace_after: Option<Duration>,
 }
 
+/// Adds the latest release of each state machine.
 pub(crate) fn machines(config: ClusterConfig) -> ClusterConfig {
+    unchanging_machines(config).machine(LEASES, Leases::<2>::default)
+}
+
+fn unchanging_machines(config: ClusterConfig) -> ClusterConfig {
     config
         .machine(KIND, List::default)
         .machine("fragile", Fragile::default)
@@ -90,8 +100,9 @@ impl Shared {
             timeouts.patience = SECOND / 2;
             timeouts.ttl = SECOND * ttl;
         }
+        let hosts = [3, 3, 3, 4, 4, 4, 5, 7][dice.below(8) as usize];
         Self {
-            hosts: [3, 3, 3, 4, 4, 4, 5, 7][dice.below(8) as usize],
+            hosts,
             client: Cell::default(),
             policy: dice.policy(),
             size_bits: [8, 11, 16][dice.below(3) as usize],
@@ -99,6 +110,8 @@ impl Shared {
             tenants: Tenants::default(),
             is_open: Cell::default(),
             bank: (dice.has(Subject::Sqlite) && dice.one_in(2)).then(|| Bank::new(&dice)),
+            rollout: (dice.has(Subject::Versions) && dice.one_in(2))
+                .then(|| Rollout::new(&dice, hosts)),
             archives: has_archive.then(|| Archives::draw(&dice).into()),
             fences: Fences::default(),
             orders_until: Cell::default(),
@@ -106,6 +119,7 @@ impl Shared {
             is_careless: Cell::default(),
             has_few_copies: (dice.has(Subject::Copies) || dice.has(Subject::Drains))
                 && dice.one_in(2),
+            has_settled: Cell::default(),
             disaster: RefCell::default(),
             running: RefCell::default(),
             led_tasks: LedTasks::default(),
@@ -144,14 +158,18 @@ impl Shared {
         if let Some(time) = self.replace_after {
             config = config.replace_after(time);
         }
-        machines(config).timeouts(self.timeouts)
+        if let Some(rollout) = &self.rollout {
+            config = rollout.install(config);
+        }
+        unchanging_machines(config).timeouts(self.timeouts)
     }
 
-    fn callers(&self, name: &str, client: Client<List>) -> Callers {
+    pub(crate) fn callers(&self, name: &str, client: Client<List>, book: &Rc<Book>) -> Callers {
         Callers {
             name: name.to_owned(),
             client,
-            book: Rc::clone(&self.book),
+            book: Rc::clone(book),
+            timeouts: self.timeouts,
             size_bits: self.size_bits,
             dice: Rc::clone(&self.dice),
         }
@@ -180,14 +198,19 @@ impl Shared {
         let name = format!("host-{}", host.id());
         let operator = Operator::new(cluster.clone(), self);
         let mut tasks = JoinSet::new();
-        tasks.spawn_local(pausable(self.callers(&name, client).run()));
+        tasks.spawn_local(pausable(self.callers(&name, client, &self.book).run()));
         tasks.spawn_local(pausable(operator.run()));
         tasks.spawn_local(pausable(Rc::clone(&self.stopping).on_host(cluster.clone())));
         if let Some(archives) = self.archives.clone() {
-            tasks.spawn_local(pausable(archives.watch(cluster.clone())));
+            tasks.spawn_local(pausable(
+                archives.on_host(cluster.clone(), Rc::clone(&self.book)),
+            ));
         }
         if let Some(bank) = self.bank.clone() {
             tasks.spawn_local(pausable(bank.on_host(cluster.clone())));
+        }
+        if let Some(rollout) = self.rollout.clone() {
+            tasks.spawn_local(pausable(rollout.on_host(cluster.clone())));
         }
         let cluster = Rc::new(cluster);
         self.running.borrow_mut().push(Rc::downgrade(&cluster));
@@ -206,7 +229,7 @@ impl Shared {
         }
         config.timeouts = self.timeouts;
         let cluster = ClusterClient::connect_with(config).await?;
-        let callers = self.callers("the client", cluster.log(MAIN).await?);
+        let callers = self.callers("the client", cluster.log(MAIN).await?, &self.book);
         let look_up = async |name: &str| cluster.log(name).await.map_err(|error| error.kind());
         tokio::join!(callers.run(), visit(self, "the client", look_up));
         Ok(())
@@ -293,6 +316,9 @@ fn run_faults(world: &mut Simulation, shared: &Rc<Shared>) {
     world.wait_until("all orders have ended", || {
         Rc::strong_count(&shared.busy) == 1
     });
+    if let Some(rollout) = &shared.rollout {
+        rollout.finish(world);
+    }
     // An order whose outcome was unknown may come late.
     for _ in 0..2 {
         world.on(1, async |cluster| {
@@ -306,6 +332,8 @@ fn run_faults(world: &mut Simulation, shared: &Rc<Shared>) {
         }
     }
     world.settle();
+    shared.has_settled.set(true);
+    afterwards::check_readiness(world, shared);
 }
 
 /// Checks all that clients were told against the last states.
@@ -328,6 +356,9 @@ fn check_end(world: &mut Simulation, shared: &Rc<Shared>) {
         if let Some(bank) = &of_check.bank {
             bank.check_with_backup(&cluster, &root().join("bank"))
                 .await?;
+        }
+        if let Some(rollout) = &of_check.rollout {
+            rollout.check(&cluster).await?;
         }
         Ok(of_check.book.read_state(&cluster.log(MAIN).await?).await?)
     });

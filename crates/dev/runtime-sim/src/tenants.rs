@@ -8,12 +8,11 @@ use std::time::Duration;
 use quorate::archive::Moment;
 use quorate::node::HistoryId;
 use quorate::simulation::{Outcome, elapsed};
-use quorate::{Client, Cluster, ClusterError, ErrorKind, ReadLevel};
+use quorate::{Client, Cluster, ClusterError, ErrorKind, FeedError, ReadLevel};
 use quorate_runtime_sim::list::{Item, List};
 use tokio::time::sleep;
 
 use crate::book::Book;
-use crate::clients::Callers;
 use crate::errors::check_kind;
 use crate::scene::Shared;
 
@@ -79,6 +78,14 @@ impl Tenant {
     /// Returns `true` if no order is under way, and the outcomes of all are known.
     pub(crate) fn is_certain(&self) -> bool {
         self.expected.borrow().len() == 1
+    }
+
+    /// Returns the history of its log, if it certainly has one.
+    fn history(&self) -> Option<HistoryId> {
+        match self.expected.borrow()[..] {
+            [Expected::Log(history, _)] => history,
+            _ => None,
+        }
     }
 
     /// Checks that a call that failed has neither destroyed nor left anything, unless it said so.
@@ -163,22 +170,27 @@ pub(crate) async fn visit(
         let Some(tenant) = dice.pick(&shared.tenants.all()) else {
             continue;
         };
+        let known = tenant.history().filter(|_| shared.has_settled.get());
         let client = match dice.mistreat(look_up(&tenant.name)).await {
             Some(Ok(client)) => client,
-            None | Some(Err(ErrorKind::NotFound)) => continue,
+            None => continue,
+            Some(Err(ErrorKind::NotFound)) => {
+                assert!(
+                    known.is_none() || known != tenant.history(),
+                    "a new log is found at once: {caller} misses {}",
+                    tenant.name
+                );
+                continue;
+            }
             Some(Err(kind)) => {
                 check_kind(kind, &kind);
                 continue;
             }
         };
         let book = tenant.book(history_of(&client));
-        let callers = Callers {
-            name: format!("{caller} at {}", tenant.name),
-            client,
-            book: Rc::clone(&book),
-            size_bits: shared.size_bits,
-            dice: Rc::clone(dice),
-        };
+        dice.mistreat(check_foreign_cursor(&client, &shared.book))
+            .await;
+        let callers = shared.callers(&format!("{caller} at {}", tenant.name), client, &book);
         let mut left = dice.below(60);
         let stay = async {
             while left > 0 && !shared.book.is_closed.get() {
@@ -192,6 +204,18 @@ pub(crate) async fn visit(
             () = callers.run() => {}
         }
     }
+}
+
+/// Offers a log the cursor of a feed of another one.
+async fn check_foreign_cursor(client: &Client<List>, other: &Book) {
+    let Some(cursor) = other.cursor.get() else {
+        return;
+    };
+    let first = client.resume_feed(cursor).next().await;
+    assert!(
+        matches!(first, Err(FeedError::OtherHistory { .. })),
+        "a cursor fits only its log: {cursor:?} gives {first:?}"
+    );
 }
 
 /// Returns the state of each log of a list.
