@@ -1,14 +1,15 @@
 //! Tests of the formats, and of starts that simulated runs lack.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use quorate_core::{
     ApplyContext, Clock, Configuration, Effect, Epoch, Generation, Input, Instant, Life, Mark,
-    NodeId, Outbox, Output, PersistedState, Policy, Position, Protocol, Replica, ReplicaConfig,
-    ReplicaMessage, ReplicatedLog, RestoreError, Restored, Seal, SenderInfo, Serial, SnapshotMeta,
-    Timestamp, TypedStateMachine, encode,
+    NodeId, Outbox, Output, Participation, PersistedState, Policy, Position, Protocol, Replica,
+    ReplicaConfig, ReplicaMessage, ReplicatedLog, RestoreError, Restored, RoleKind, Seal,
+    SenderInfo, Serial, SnapshotMeta, Ticket, Timestamp, TypedStateMachine, encode,
 };
-use quorate_raft::{Raft, Record, Term};
+use quorate_raft::{Point, Raft, Record, Term};
 
 use crate::protocols::Switchable;
 use crate::{SwitchableConfig, SwitchableLog, SwitchableMessage, SwitchableRecord};
@@ -41,6 +42,12 @@ fn restore(
 
 /// Returns a log in a generation of primary-backup, whose first primary is start 1 of member 1.
 fn in_generation(config: SwitchableConfig, number: u32) -> SwitchableLog {
+    let mut log = restore(config, None).expect("it is empty");
+    begin_generation(&mut log, number, Protocol::PrimaryBackup);
+    log
+}
+
+fn begin_generation(log: &mut SwitchableLog, number: u32, protocol: Protocol) {
     let epoch = Epoch {
         round: 1_000_000_000,
         node: VOTERS[0],
@@ -53,7 +60,7 @@ fn in_generation(config: SwitchableConfig, number: u32) -> SwitchableLog {
             epoch: Epoch::default(),
         },
         policy: Policy {
-            protocol: Protocol::PrimaryBackup,
+            protocol,
             ..Policy::default()
         },
         epoch,
@@ -67,10 +74,8 @@ fn in_generation(config: SwitchableConfig, number: u32) -> SwitchableLog {
         bytes: 1,
         checksum: 1,
     };
-    let mut log = restore(config, None).expect("it is empty");
     log.begin_generation(NOW, &next, snapshot, Some((snapshot.position, members)))
         .expect("it has the snapshot");
-    log
 }
 
 /// Gives a log an input, syncs what it writes, and returns what it sends to this member.
@@ -152,6 +157,81 @@ fn records_without_the_snapshot_of_their_generation_are_refused() {
         restored,
         Err(RestoreError::MissingSnapshot { .. })
     ));
+}
+
+#[test]
+fn a_damaged_journal_gives_back_only_records_of_the_present_generation() {
+    let surviving = |last_generation| {
+        let installed = Record::Installed {
+            term: Term(7),
+            voted_for: None,
+            base: Point {
+                position: Position(9),
+                term: Term(7),
+            },
+            configured: None,
+        };
+        let records = [(0, installed), (last_generation, VOTE)];
+        let records = records.map(|(number, record)| Raft::tag_record(number, record));
+        SwitchableLog::surviving(&config(1, 1), &mut (1..).map(Mark).zip(records))
+    };
+    assert_eq!(surviving(1), None);
+    let mut promise = surviving(0).expect("the journal is whole");
+    // The log that takes it back has no snapshot.
+    promise.after = (Position::ZERO, Epoch::default());
+    for is_retired in [false, true] {
+        let mut log = restore(config(1, 1), None).expect("it is empty");
+        log.participate(NOW, Participation::Excluded);
+        if is_retired {
+            log.retire();
+        }
+        let mut out = Outbox::new();
+        assert_eq!(log.take_back(NOW, promise.clone(), &mut out), !is_retired);
+        let writes = out
+            .drain()
+            .any(|output| matches!(output, Output::Persist { .. }));
+        assert_eq!(writes, !is_retired);
+    }
+}
+
+#[test]
+fn a_retired_log_refuses_each_request_and_sends_nothing() {
+    let mut log = in_generation(config(1, 1), 1);
+    log.retire();
+    let ticket = Ticket(7);
+    for input in [
+        Input::Read { ticket },
+        Input::Transfer {
+            ticket,
+            to: Some(VOTERS[1]),
+        },
+    ] {
+        let mut out = Outbox::new();
+        log.step(NOW, input, &mut out);
+        let outputs: Vec<_> = out.drain().collect();
+        assert!(matches!(
+            outputs[..],
+            [Output::Reject {
+                ticket: Ticket(7),
+                ..
+            }]
+        ));
+    }
+    assert!(sent(&mut log, Input::Tick, 2).is_empty());
+}
+
+#[test]
+fn a_full_disk_stays_full_in_the_next_generation() {
+    for available in [true, false] {
+        let mut log = restore(config(1, 1), None).expect("it is empty");
+        sent(&mut log, Input::Room { available }, 2);
+        begin_generation(&mut log, 1, Protocol::Raft);
+        sent(&mut log, Input::Tick, 2);
+        let later = NOW + Duration::from_secs(30);
+        log.step(later, Input::Tick, &mut Outbox::new());
+        let campaigns = log.status().role != RoleKind::Follower;
+        assert_eq!(campaigns, available);
+    }
 }
 
 #[derive(Clone, serde::Serialize, serde::Deserialize)]

@@ -636,6 +636,54 @@ fn a_copy_is_live_once_it_has_applied_a_recent_commit_index_of_its_leader() {
             Some(quorate_host::engine::Unsaved::NoRoom)),
         Stalled
     );
+    assert_eq!(after(1, 99, |state| state.copy.unsaved = None), Live);
+    assert_eq!(
+        after(1, 99, |state| state.copy.differs_since = Some(Position(98))),
+        Stalled
+    );
+}
+
+#[test]
+fn a_host_with_an_older_catalog_may_not_stop() {
+    let mut bench = Bench::new(None, |log| log.hosts = vec![NodeId(2)]);
+    let serial = bench.local.catalog.as_ref().expect("it exists").serial;
+    bench
+        .local
+        .copies
+        .insert(CopyId::CATALOG, running(CLUSTER, &[2, 3], 0));
+    for ahead in [0, 1] {
+        bench.report = Some(Report {
+            serial: serial + ahead,
+            ..current(Condition::Whole, Progress::default())
+        });
+        let asked = bench.keeper.now();
+        bench.run(20);
+        let verdict = bench.keeper.ok_to_stop(asked).expect("it has waited");
+        let lacks_catalog = verdict
+            .as_ref()
+            .is_err_and(|why| why.contains("lacks the latest catalog"));
+        assert_eq!(lacks_catalog, ahead > 0, "{verdict:?}");
+    }
+}
+
+#[test]
+fn nothing_expires_in_the_archive_until_each_host_had_time_to_tell_its_setting() {
+    let mut bench = Bench::new(None, |_| {});
+    bench.report = Some(report(Condition::Whole));
+    bench.run(1);
+    assert_eq!(bench.keeper.longest_keep(), None);
+    bench.run(60);
+    assert_eq!(bench.keeper.longest_keep(), Some(Duration::ZERO));
+
+    // Release 0.1.4 tells only of its uploads.
+    let mut older = report(Condition::Whole);
+    older.details = Some(Details::default());
+    older.copies.entry(COPY).or_default().notes.archive.0 = Some(Default::default());
+    assert!(bench.keeper.hosts_know_archive_format(2, false));
+    bench.report = Some(older);
+    bench.run(1);
+    assert_eq!(bench.keeper.longest_keep(), None);
+    assert!(!bench.keeper.hosts_know_archive_format(2, false));
 }
 
 #[test]

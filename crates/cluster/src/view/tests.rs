@@ -136,6 +136,10 @@ impl Bench {
 
     fn health(&mut self) -> Health {
         self.run(1);
+        self.health_without_planning()
+    }
+
+    fn health_without_planning(&self) -> Health {
         Health::of(&View::new(
             &self.catalog,
             ids(&[1, 2, 3]),
@@ -303,6 +307,24 @@ fn a_host_may_stop_only_if_enough_live_copies_stay_and_hear_each_other() {
         let refusal = health.ok_to_stop(NodeId(5)).expect_err(reason);
         assert!(refusal.contains(reason), "{refusal}");
         assert_eq!(health.ok_to_stop(NodeId(4)), Ok(()));
+    }
+}
+
+#[test]
+fn a_host_may_not_stop_while_a_move_makes_a_log_depend_on_it() {
+    for (goal, may_stop) in [(&[3, 4, 5][..], true), (&[4, 5], false)] {
+        let mut bench = Bench::new(&[2, 3, 4]);
+        bench.run(1);
+        bench.order(Order::Change {
+            log: COPY.log,
+            after: 0,
+            hosts: ids(goal),
+            why: String::new(),
+            evens: false,
+            leader: None,
+        });
+        let verdict = bench.health_without_planning().ok_to_stop(NodeId(5));
+        assert_eq!(verdict.is_ok(), may_stop, "{verdict:?}");
     }
 }
 

@@ -102,3 +102,41 @@ impl From<StartError> for ClusterError {
         Self::Host(error.into())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::{Position, RequestError};
+
+    use super::*;
+
+    /// A program decides by these whether it calls again.
+    #[test]
+    fn an_error_has_its_kind_and_says_whether_the_order_may_have_applied() {
+        let of_log = ClusterError::Log;
+        let gone = || of_log(ClientError::Gone);
+        for (error, kind, may_have_applied) in [
+            (ClusterError::Unknown, ErrorKind::Unknown, true),
+            (
+                of_log(RequestError::Unknown.into()),
+                ErrorKind::Unknown,
+                true,
+            ),
+            (
+                of_log(ClientError::Answer(Position(1))),
+                ErrorKind::Encoding,
+                true,
+            ),
+            (of_log(ClientError::TimedOut), ErrorKind::Unavailable, false),
+            (gone(), ErrorKind::NotFound, false),
+            (gone().after_creation(), ErrorKind::NotFound, true),
+            (
+                ClusterError::Refused(String::new()),
+                ErrorKind::Refused,
+                false,
+            ),
+        ] {
+            let found = (error.kind(), error.may_have_applied());
+            assert_eq!(found, (kind, may_have_applied), "{error}");
+        }
+    }
+}

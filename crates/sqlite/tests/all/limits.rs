@@ -195,3 +195,13 @@ fn a_cascade_beyond_the_depth_of_triggers_fails() {
     assert!(error.to_string().contains("too many levels"), "{error}");
     copies.execute("DELETE FROM t WHERE id = 600").unwrap();
 }
+
+#[test]
+fn random_bytes_beyond_the_limit_are_not_allocated() {
+    let mut copies = Copies::switched("CREATE TABLE t (a)");
+    let too_large = copies.execute("SELECT length(randomblob(1 << 40))");
+    assert!(
+        matches!(too_large, Err(SqlError::Limit(_))),
+        "{too_large:?}"
+    );
+}

@@ -23,3 +23,4 @@ mod transfers;
 mod traps;
 mod types;
 mod update;
+mod wrong_input;

@@ -312,6 +312,18 @@ fn read_copies_go_only_to_free_hosts_and_leave_like_voters() {
 }
 
 #[test]
+fn the_read_copies_of_a_late_create_do_not_undo_chosen_ones() {
+    let mut catalog = with_default_log(3, true);
+    let of_create = Order::ReadCopies {
+        log: LOG,
+        wanted: ReadCopies::default().anywhere(1),
+        is_first: true,
+    };
+    catalog.accept([want(ReadCopies::default()), of_create]);
+    assert_eq!(catalog.logs[&LOG].read_copies, Some(ReadCopies::default()));
+}
+
+#[test]
 fn a_policy_that_loses_writes_has_no_read_copies() {
     let allows = |policy: &str| {
         ReadCopies::default()

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use quorate::archive::{Archive, Offline};
 use quorate::simulation::{Outcome, SimulatedHost, Simulation, simulate};
-use quorate::{ClientError, Cluster, ClusterConfig, Health, LogSpec, NodeId, Skip, decode_command};
+use quorate::{
+    ClientError, Cluster, ClusterConfig, Health, LogSpec, NodeId, ReadCopies, Skip, decode_command,
+};
 use quorate_runtime_sim::fragile::{Bug, Fragile, hits, set_bugs};
 use quorate_runtime_sim::store::FaultyStore;
 
@@ -522,4 +524,99 @@ fn a_command_that_only_the_primary_has_reached_is_named_and_skipped() {
     simulate([0], |world| {
         stop_and_skip(world, "primary-backup/push/all", Bug::Aborts);
     });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_skip_needs_the_data_of_most_copies() {
+    simulate([0], |world| {
+        begin_on(world, 5, "raft");
+        // The catalog keeps its quorum on the hosts 1 to 3.
+        world.on(1, async |cluster| {
+            Ok(cluster.move_to("a", &[2, 4, 5].map(NodeId)).await?)
+        });
+        world.settle();
+        set_bugs(&[(BAD, Bug::Panics)]);
+        send(world, BAD);
+        until_calm(world);
+        world.wipe(4);
+        world.wipe(5);
+        world.heal();
+        world.wait(SECOND * 20);
+        let error = world.on(2, async |cluster| {
+            let skipped = async { cluster.skip_command("a").await?.confirm().await };
+            Ok(skipped.await.unwrap_err().to_string())
+        });
+        assert_has(&error, "only 1 of the 3 copies");
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_skip_replaces_no_later_log_of_the_same_name_and_none_in_memory() {
+    simulate([0], |world| {
+        begin(world, "raft");
+        set_bugs(&[(BAD, Bug::Panics)]);
+        send(world, BAD);
+        until_calm(world);
+        let skip = world.on(2, async |cluster| Ok(cluster.skip_command("a").await?));
+        let stop_another = |world: &mut Simulation, policy: &'static str| {
+            world.on(2, async move |cluster| {
+                cluster.drop("a").await?;
+                Ok(cluster
+                    .create::<Fragile>("a", LogSpec::new(policy.parse()?))
+                    .await?)
+            });
+            send(world, BAD);
+            world.wait(SECOND * 15);
+        };
+        stop_another(world, "raft");
+        let error = world.on(2, async |_| Ok(skip.confirm().await.unwrap_err()));
+        assert_has(&error.to_string(), "dropped meanwhile");
+        stop_another(world, "raft/push/quorum/linearizable/memory");
+        assert_has(&refusal(world, "a"), "is in memory");
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_skip_keeps_the_goals_of_its_log() {
+    let chosen = LogSpec::default().copies(2).leader_zone("a");
+    let named = LogSpec::default().hosts([4, 2, 1].map(NodeId));
+    for spec in [chosen, named.read_copies(ReadCopies::default().anywhere(1))] {
+        simulate([0], |world| {
+            set_bugs(&[]);
+            world.start(4, program);
+            let spec = spec.clone();
+            let goals = |world: &mut Simulation| {
+                let catalog = world.on(2, async |cluster| Ok(cluster.catalog()));
+                let log = catalog.find("a").unwrap().1;
+                (
+                    log.copies,
+                    log.named_hosts().to_vec(),
+                    log.leader_zone.clone(),
+                    log.read_copies.clone(),
+                )
+            };
+            world.on(1, async |cluster| {
+                Ok(cluster.create::<Fragile>("a", spec).await?)
+            });
+            world.wait(SECOND * 10);
+            let before = goals(world);
+            set_bugs(&[(BAD, Bug::Panics)]);
+            send(world, BAD);
+            until_calm(world);
+            assert_eq!(skip(world), (vec![BAD], Ok(())));
+            assert_eq!(goals(world), before);
+        });
+    }
 }

@@ -243,3 +243,36 @@ async fn a_port_with_tls_serves_only_clients_with_a_certificate() {
     }
     node.stop().await;
 }
+
+#[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
+async fn a_command_whose_reply_exceeds_the_limit_is_not_called_refused() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Filler;
+
+    impl TypedStateMachine for Filler {
+        type Command = usize;
+        type Reply = String;
+
+        fn apply(&mut self, _: ApplyContext, bytes: usize) -> String {
+            "x".repeat(bytes)
+        }
+    }
+
+    impl Queryable for Filler {
+        type Query = ();
+        type Answer = ();
+
+        fn query(&self, (): ()) {}
+    }
+
+    let dir = tempfile::tempdir().unwrap();
+    let node = alone::<Filler>(dir.path()).await;
+    let mut config = ClientConfig::new(CLUSTER, [listen(&node, |_| {}).await]);
+    config.timeouts.deadline = Duration::from_secs(3);
+    let client = Client::<Filler>::new(config);
+    while client.execute(&0).await.is_err() {}
+    let error = client.execute(&(129 << 20)).await.map(drop).unwrap_err();
+    assert!(error.may_have_applied(), "{error}");
+    node.stop().await;
+}

@@ -6,7 +6,7 @@ use quorate::archive::object_store::ObjectStoreExt;
 use quorate::archive::{Archive, ArchiveError, Moment, Offline};
 use quorate::simulation::internals::root;
 use quorate::simulation::simulate;
-use quorate::{ApplyContext, Queryable, TypedStateMachine};
+use quorate::{ApplyContext, Position, Queryable, TypedStateMachine};
 use quorate_runtime_sim::list::{Item, List};
 use quorate_runtime_sim::store::FaultyStore;
 use serde::{Deserialize, Serialize};
@@ -98,6 +98,16 @@ fn no_missing_or_damaged_object_of_an_archive_gives_an_earlier_state() {
 async fn check(archive: &Archive, wanted: &[(Moment, u64)], may_be_sound: bool) {
     let is_verified = archive.verify(&offline()).await.is_ok();
     assert!(may_be_sound || !is_verified);
+    match archive
+        .commands("a", Moment::Index(Position::ZERO), Moment::Latest)
+        .await
+    {
+        Ok(listed) => assert!(
+            listed.len() == 4 || (may_be_sound && listed.len() > 2),
+            "{listed:?}"
+        ),
+        Err(error) => assert!(matches!(error, ArchiveError::Unavailable { .. }), "{error}"),
+    }
     for &(moment, last) in wanted {
         match ids_at(archive, "a", moment).await {
             Ok(ids) => assert_eq!(ids, (1..=last).collect::<Vec<_>>(), "{moment}"),

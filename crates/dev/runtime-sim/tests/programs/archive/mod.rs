@@ -3,6 +3,7 @@
 mod damage;
 mod mistakes;
 mod packs;
+mod refusals;
 mod restores;
 mod saves;
 mod uploads;

@@ -333,3 +333,63 @@ fn no_index_repeats_after_a_restore_and_a_feed_tells_the_time_of_each_command() 
         hosts.stop().await;
     });
 }
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_backup_is_restored_only_as_its_kind_and_only_by_a_program_that_knows_its_version() {
+    #[derive(Clone, Serialize, Deserialize)]
+    struct LaterSum(u64);
+
+    impl TypedStateMachine for LaterSum {
+        type Command = ();
+        type Reply = ();
+
+        const VERSION: u16 = 2;
+
+        fn apply(&mut self, _: ApplyContext, (): ()) {}
+    }
+
+    run(async || {
+        let hosts = Hosts::start(1).await;
+        let file = hosts.dir.path().join("backup");
+        let restore = async || hosts[1].restore::<Sum>("a", spec("raft"), &file).await;
+        Cluster::backup_machine(&Sum(5), "other", &file).unwrap();
+        assert!(refusal(restore().await).contains("\"other\""));
+        let read = Cluster::read_backup(&file, "sum", |_| Ok(()));
+        assert!(refusal(read).contains("not of a \"sum\""));
+        Cluster::backup_machine(&LaterSum(5), "sum", &file).unwrap();
+        let said = refusal(restore().await);
+        assert!(said.contains("later version"), "{said}");
+        assert!(hosts[1].catalog().logs.is_empty());
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn of_two_restores_under_one_name_one_is_refused_and_no_replacement_takes_the_name_of_a_log() {
+    run(async || {
+        let hosts = Hosts::start(3).await;
+        let files = [1, 2].map(|sum| {
+            let file = hosts.dir.path().join(sum.to_string());
+            Cluster::backup_machine(&Sum(sum), "sum", &file).unwrap();
+            file
+        });
+        let restore = |file| hosts[1].restore::<Sum>("a", spec("raft"), file);
+        let (one, other) = tokio::join!(restore(&files[0]), restore(&files[1]));
+        assert_ne!(one.is_ok(), other.is_ok());
+        let restored = if one.is_ok() { 1 } else { 2 };
+        assert_eq!(sum(&hosts[2], "a").await, restored);
+
+        let in_the_way = hosts[1].create("a (restoring)", spec("raft")).await;
+        add(&in_the_way.unwrap(), 7).await;
+        let replaced = hosts[1].restore_replacing::<Sum>("a", spec("raft"), &files[0]);
+        assert!(refusal(replaced.await).contains("which another log has"));
+        assert_eq!(sum(&hosts[2], "a (restoring)").await, 7);
+    });
+}
