@@ -13,7 +13,7 @@ use futures_util::{FutureExt, StreamExt};
 use quorate_core::RequestError;
 use quorate_transport::{ChannelReader, ChannelWriter, ClientListener, IncomingCall};
 use tokio::net::TcpListener;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -28,7 +28,10 @@ use crate::runtime::tasks::boxed;
 
 /// Largest number of unanswered requests on a connection. Beyond it, the connection is not read.
 const PENDING_MAX: Knob = Knob::new("unanswered requests", 1024, 8);
-/// Largest number of further requests on a connection that only wait for a log to change.
+/// Time after which a request no longer counts among those, nor for the memory of its connection.
+/// All logs share a connection, and one whose state machine hangs answers nothing.
+const SLOW_AFTER: Duration = Duration::from_secs(1);
+/// Largest number of such slow requests on a connection, and of those that wait for a log to change.
 const WAITING_MAX: usize = 16 << 10;
 /// Memory for the requests and answers of all connections, in bytes.
 const BUFFERED_BYTES_MAX: u32 = 2 * ANSWER_BYTES_MAX;
@@ -137,6 +140,7 @@ pub(crate) async fn serve(
             let connection = Arc::new(Connection {
                 port: Arc::clone(&port),
                 memory: Budget::new(SHARE_BYTES),
+                slow_requests: Semaphore::new(WAITING_MAX),
             });
             connections.spawn(boxed(async move {
                 let client = stream.caller().to_owned();
@@ -175,36 +179,46 @@ struct Connection {
     port: Arc<Port>,
     /// Its share of the port's memory.
     memory: Budget,
+    slow_requests: Semaphore,
 }
 
 /// Memory of a message, in the budgets of the port and of its connection.
 struct Memory {
     connection: Arc<Connection>,
     bytes: u32,
+    /// The bytes that it counts for in the budget of its connection.
+    share: u32,
 }
 
 impl Memory {
     fn take(connection: &Arc<Connection>, bytes: u32) -> Option<Self> {
-        if !connection.memory.take(Self::share(bytes)) {
+        let share = bytes.min(SHARE_BYTES / 2);
+        if !connection.memory.take(share) {
             return None;
         }
         if !connection.port.memory.take(bytes) {
-            connection.memory.give_back(Self::share(bytes));
+            connection.memory.give_back(share);
             return None;
         }
         let connection = Arc::clone(connection);
-        Some(Self { connection, bytes })
+        Some(Self {
+            connection,
+            bytes,
+            share,
+        })
     }
 
-    /// Returns the bytes that a message counts for in the budget of its connection.
-    fn share(bytes: u32) -> u32 {
-        bytes.min(SHARE_BYTES / 2)
+    /// Lets it count only in the budget of the port.
+    fn give_back_share(&mut self) {
+        self.connection
+            .memory
+            .give_back(std::mem::take(&mut self.share));
     }
 }
 
 impl Drop for Memory {
     fn drop(&mut self) {
-        self.connection.memory.give_back(Self::share(self.bytes));
+        self.give_back_share();
         self.connection.port.memory.give_back(self.bytes);
     }
 }
@@ -315,7 +329,7 @@ impl Connection {
                 accepted = Err(self.port.overloaded(Duration::ZERO));
             }
             if matches!(call, Some(Call::Apply { .. })) {
-                let answering = self.answer(id, accepted).map(|it| drop(slot.send(it)));
+                let answering = self.answer_in(slot, id, accepted);
                 // As in a task, a panic of the program's decoding ends only this request.
                 commands.push(AssertUnwindSafe(answering).catch_unwind());
             } else {
@@ -323,24 +337,52 @@ impl Connection {
                 if running.len() > 2 * requests.len() {
                     running.retain(|_, task| !task.is_finished());
                 }
-                let answering = async move { drop(slot.send(this.answer(id, accepted).await)) };
+                let answering = async move { this.answer_in(slot, id, accepted).await };
                 running.insert(id, requests.spawn(answering));
             }
         }
     }
 
-    fn answer(
+    /// Answers a request that has no place in the queue of answers.
+    async fn answer(
         self: &Arc<Self>,
         id: u64,
         accepted: Result<(Request, Memory), RequestError>,
-    ) -> impl Future<Output = Outgoing> {
+    ) -> Outgoing {
+        match accepted {
+            Ok((request, _memory)) => {
+                let call = request.call;
+                self.outgoing(id, Some(call), self.port.service.answer(request).await)
+            }
+            Err(error) => self.outgoing(id, None, Err(error)),
+        }
+    }
+
+    /// Answers a request that has this place. A slow one leaves that to later requests.
+    fn answer_in(
+        self: &Arc<Self>,
+        slot: mpsc::OwnedPermit<Outgoing>,
+        id: u64,
+        accepted: Result<(Request, Memory), RequestError>,
+    ) -> impl Future<Output = ()> {
         // The service takes the request at once, so that this future stays small.
         let begun = accepted
             .map(|(request, memory)| (request.call, self.port.service.answer(request), memory));
         async move {
-            match begun {
-                Ok((call, answer, _memory)) => self.outgoing(id, Some(call), answer.await),
-                Err(error) => self.outgoing(id, None, Err(error)),
+            let (call, mut answer, mut memory) = match begun {
+                Ok(begun) => begun,
+                Err(error) => return drop(slot.send(self.outgoing(id, None, Err(error)))),
+            };
+            if let Ok(answer) = timeout(SLOW_AFTER, &mut answer).await {
+                slot.send(self.outgoing(id, Some(call), answer));
+            } else if let Ok(_permit) = self.slow_requests.try_acquire() {
+                memory.give_back_share();
+                let answers = slot.release();
+                let outgoing = self.outgoing(id, Some(call), answer.await);
+                // Boxed, so that the future of a quick request stays small.
+                drop(Box::pin(answers.send(outgoing)).await);
+            } else {
+                slot.send(self.outgoing(id, None, Err(RequestError::Unknown)));
             }
         }
     }

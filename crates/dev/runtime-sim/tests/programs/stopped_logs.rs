@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use quorate::archive::{Archive, Offline};
 use quorate::simulation::{Outcome, SimulatedHost, Simulation, simulate};
 use quorate::{
@@ -12,6 +13,7 @@ use quorate::{
 };
 use quorate_runtime_sim::fragile::{Bug, Fragile, hits, set_bugs};
 use quorate_runtime_sim::store::FaultyStore;
+use tokio::time::timeout;
 
 const SECOND: Duration = Duration::from_secs(1);
 const BAD: u64 = 100;
@@ -617,6 +619,42 @@ fn a_skip_keeps_the_goals_of_its_log() {
             until_calm(world);
             assert_eq!(skip(world), (vec![BAD], Ok(())));
             assert_eq!(goals(world), before);
+        });
+    }
+}
+
+/// All logs share the connection from one host to another, with its limits on requests and memory.
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn requests_to_a_log_that_hangs_block_neither_other_logs_nor_its_skip() {
+    for (count, bytes) in [(1100, 0), (80, 128 << 10)] {
+        simulate([0], |world| {
+            begin_on(world, 4, "raft");
+            world.on(1, async |cluster| {
+                for name in ["a", "b"] {
+                    cluster.move_to(name, &[1, 2, 3].map(NodeId)).await?;
+                }
+                Ok(())
+            });
+            world.settle();
+            set_bugs(&[(BAD, Bug::Hangs)]);
+            world.on(4, async move |cluster| {
+                let log = cluster.log::<Fragile>("a").await?;
+                // This opens the session.
+                log.execute(&(3, String::new())).await?;
+                let _ = timeout(SECOND, log.execute(&(BAD, String::new()))).await;
+                let command = (7, "x".repeat(bytes));
+                let outcomes = join_all((0..count).map(|_| log.execute(&command))).await;
+                assert!(outcomes.iter().all(Result::is_err));
+                let other = cluster.log::<Fragile>("b").await?;
+                other.execute(&(3, "x".repeat(bytes))).await?;
+                Ok(cluster.skip_command("a").await?.confirm().await?)
+            });
+            // Commands whose outcome was unknown may count.
+            assert!(numbers(world, "a").starts_with(&[1, 2, 3]));
         });
     }
 }
