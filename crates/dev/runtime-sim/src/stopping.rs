@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate::simulation::Simulation;
-use quorate::{Cluster, LogSpec, decode_command};
+use quorate::{Cluster, ClusterError, LogSpec, decode_command};
 use quorate_runtime_sim::fragile::{Bug, Fragile, hits, set_bugs};
 use tokio::time::sleep;
 
@@ -97,7 +97,8 @@ impl Stopping {
     }
 
     async fn skip(&self, cluster: &Cluster) -> Option<()> {
-        let skip = cluster.skip_command(LOG).await.ok()?;
+        let note = |error: &ClusterError| tracing::info!(%error, "a skip has failed");
+        let skip = cluster.skip_command(LOG).await.inspect_err(note).ok()?;
         for shown in skip.commands() {
             let number = decode_command::<(u64, String)>(&shown.command).map(|(number, _)| number);
             assert!(
@@ -107,7 +108,8 @@ impl Stopping {
         }
         sleep(self.dice.millis(500)).await;
         self.confirmations.set(self.confirmations.get() + 1);
-        self.dice.mistreat(skip.confirm()).await?.ok()
+        let confirmed = self.dice.mistreat(skip.confirm()).await?;
+        confirmed.inspect_err(note).ok()
     }
 
     pub(crate) fn run(&self, world: &mut Simulation, hosts: u64) {

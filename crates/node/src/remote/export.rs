@@ -218,3 +218,18 @@ fn export_can_be_ended_before_it_has_its_snapshot() {
     exports.close(7);
     assert!(turn.requests.is_closed());
 }
+
+#[cfg(test)]
+#[tokio::test]
+async fn a_piece_whose_answer_was_lost_comes_again_and_none_is_left_out() {
+    let size = PIECE_BYTES.get();
+    let state = Bytes::from([vec![1; size], vec![2; size]].concat());
+    let exports = Exports::new();
+    let turn = exports.take_turn(7).expect("it is the first");
+    Exports::open(turn, Box::new(Some(state.clone())), false);
+    for _ in 0..2 {
+        assert!(exports.piece(7, 0).await == Ok(state.slice(..size)));
+    }
+    assert!(exports.piece(7, 2).await == Err(NO_ANSWER));
+    assert!(exports.piece(7, 1).await == Ok(state.slice(size..)));
+}

@@ -257,3 +257,14 @@ fn commands_and_snapshots_have_the_documented_format() {
         "02efc2992f5ce26d870020000000000000ef85e7fcc2cbf8b68701010207f79cb19a86cab3b89f010000"
     );
 }
+
+#[test]
+fn a_trigger_sees_no_changes_of_an_earlier_call() {
+    let mut copies = Copies::switched(
+        "CREATE TABLE t (a); CREATE TABLE seen (count);
+         CREATE TRIGGER g BEFORE DELETE ON t BEGIN INSERT INTO seen VALUES (changes()); END",
+    );
+    copies.execute("INSERT INTO t VALUES (1), (2)").unwrap();
+    copies.execute("DELETE FROM t WHERE a = 1").unwrap();
+    assert_eq!(copies.rows::<i64>("SELECT count FROM seen"), [0]);
+}

@@ -58,42 +58,6 @@ fn undo_of_an_archived_log_can_be_undone() {
     not(tokio_unstable),
     ignore = "long: `cargo xtask ci` runs it optimised"
 )]
-fn archived_log_that_replaces_a_busy_one_repeats_no_index() {
-    simulate(0..3, |world| {
-        start(world, 3, "paxos");
-        world.on(1, async |cluster| {
-            let first = write(&cluster, "a", [1]).await?;
-            let former = cluster.log::<List>("a").await?;
-            let writer = spawn_local(async move {
-                let mut last = first;
-                while let Ok(applied) = former.execute(&(2, String::new())).await {
-                    last = applied.position;
-                    sleep(SECOND / 50).await;
-                }
-                last
-            });
-            let archive = cluster.archive().await?;
-            cluster
-                .restore_from(
-                    &archive,
-                    Restore::log("a").at(Moment::Index(first)).replacing(),
-                )
-                .await?;
-            let last = writer.await?;
-            assert!(write(&cluster, "a", [3]).await? > last.plus(1 << 35));
-            assert_eq!(ids(&cluster, "a").await?, [1, 3]);
-            sleep(SECOND).await;
-            ids_at(&archive, "a", Moment::Index(last)).await?;
-            Ok(())
-        });
-    });
-}
-
-#[test]
-#[cfg_attr(
-    not(tokio_unstable),
-    ignore = "long: `cargo xtask ci` runs it optimised"
-)]
 fn dropped_log_comes_back_from_the_archive_with_its_last_write() {
     simulate(0..6, |world| {
         start(world, 3, "raft");

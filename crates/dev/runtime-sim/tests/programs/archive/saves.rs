@@ -2,14 +2,22 @@
 
 use std::sync::{Arc, Mutex};
 
+use futures_util::future::join_all;
 use quorate::ReadLevel::Linearizable;
 use quorate::archive::Moment;
 use quorate::simulation::{elapsed, simulate};
+use quorate::{Cluster, ClusterConfig, LogSpec, NodeId};
+use quorate_runtime_sim::list::List;
 use quorate_runtime_sim::store::FaultyStore;
+use quorate_transport::{LinkFault, TrafficDirection};
+use tokio::time::timeout;
 
 use super::{
-    SECOND, archive_in, assert_fails, create, ids, ids_at, lose_all, offline, start, write,
+    SECOND, archive_in, assert_fails, create, ids, ids_at, lose_all, machines, offline, start,
+    write,
 };
+use crate::files::temp_dir;
+use crate::process::run;
 
 #[test]
 #[cfg_attr(
@@ -75,5 +83,44 @@ fn log_from_another_archive_does_not_count_as_restored() {
             assert_fails(cluster.restore_all(&days[1]).await, "another origin");
             Ok(cluster.restore_all(&days[0]).await?)
         });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_rescue_prefers_the_copy_of_the_later_leader_to_a_longer_one() {
+    run(async || {
+        let dir = temp_dir();
+        let ids = [1, 2, 3].map(NodeId);
+        let dirs = ids.map(|id| dir.path().join(id.to_string()));
+        let seeds = ids.map(|id| (id, format!("127.0.0.1:700{id}")));
+        let mut hosts = Vec::new();
+        for (id, dir) in ids.iter().zip(&dirs) {
+            let config = machines(ClusterConfig::new(*id, dir, seeds.clone()));
+            hosts.push(Cluster::start(config).await.unwrap());
+        }
+        let spec = LogSpec::default().hosts(ids);
+        let log = hosts[0].create::<List>("a", spec).await.unwrap();
+        write(&hosts[0], "a", [1]).await.unwrap();
+        hosts[0].until_settled().await.unwrap();
+
+        for other in &ids[1..] {
+            for direction in [TrafficDirection::In, TrafficDirection::Out] {
+                hosts[0].faults().set(*other, direction, LinkFault::cut());
+            }
+        }
+        let command = (2, String::new());
+        let lost = join_all((0..50).map(|_| log.execute(&command)));
+        timeout(SECOND / 10, lost).await.unwrap_err();
+        write(&hosts[1], "a", [3]).await.unwrap();
+        for host in &hosts {
+            host.shutdown().await;
+        }
+        let archive = archive_in(&FaultyStore::new(0));
+        archive.save_stopped(&dirs, &offline()).await.unwrap();
+        assert_eq!(ids_at(&archive, "a", Moment::Latest).await.unwrap(), [1, 3]);
     });
 }

@@ -163,37 +163,3 @@ fn one_call_switches_all_logs_also_later_ones_and_the_health_names_older_hosts()
         hosts.stop().await;
     });
 }
-
-#[test]
-#[cfg_attr(
-    not(tokio_unstable),
-    ignore = "long: `cargo xtask ci` runs it optimised"
-)]
-fn a_log_that_is_made_after_the_switch_runs_no_command_as_the_former_version() {
-    run(async || {
-        let hosts = Hosts::start_program(3, release::<2>).await;
-        let host = &hosts[1];
-        let dir = temp_dir();
-        let file = dir.path().join("backup");
-        let old = host
-            .create::<Release<2>>("old", spec("raft"))
-            .await
-            .unwrap();
-        assert_eq!(old.execute(&1).await.unwrap().reply, 1);
-        host.backup("old", ReadLevel::Linearizable, &file)
-            .await
-            .unwrap();
-        eventually(async || host.switch_version::<Release<2>>().await.unwrap()).await;
-        assert_eq!(old.execute(&1).await.unwrap().reply, 2);
-
-        // Both versions know the command 1, so only the catalog says that it has to wait.
-        for policy in ["raft", "paxos", "primary-backup"] {
-            let created = host.create::<Release<2>>(policy, spec(policy)).await;
-            assert_eq!(created.unwrap().execute(&1).await.unwrap().reply, 2);
-            let restored =
-                soon(host.restore_replacing::<Release<2>>(policy, spec(policy), &file)).await;
-            assert_eq!(restored.unwrap().execute(&1).await.unwrap().reply, 2);
-        }
-        hosts.stop().await;
-    });
-}

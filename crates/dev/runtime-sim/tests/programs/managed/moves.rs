@@ -2,6 +2,9 @@
 
 use quorate_node::{ClusterEnd, HostState};
 
+use quorate::simulation::simulate;
+use quorate_runtime_sim::list::List;
+
 use super::*;
 
 /// Returns `true` if the log "a" has these hosts.
@@ -126,5 +129,34 @@ fn a_drained_host_is_emptied_and_a_removed_one_ends_until_it_is_added() {
             .await;
         assert_eq!(sum(&hosts[1], "c").await, 5);
         hosts.stop().await;
+    });
+}
+
+/// The receiver asks again for each chunk that the sender holds back.
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_move_ends_although_the_bandwidth_for_snapshots_makes_each_chunk_late() {
+    simulate([0], |world| {
+        world.draw_limits();
+        world.lower_limits(&["queued reads of snapshots", "chunk of a sent snapshot"]);
+        world.start(4, async |host| {
+            let slow = |config: ClusterConfig| config.snapshot_bytes_per_second(100);
+            host.start(|config| slow(config).machine("list", List::default))
+                .await?;
+            Ok(())
+        });
+        world.on(1, async |cluster| {
+            let place = spec("raft").hosts([1, 2, 3].map(NodeId));
+            let log = cluster.create::<List>("a", place).await?;
+            for id in 0..300 {
+                log.execute(&(id, "x".repeat(1000))).await?;
+            }
+            cluster.move_to("a", &[1, 2, 4].map(NodeId)).await?;
+            soon(cluster.until_settled()).await?;
+            Ok(())
+        });
     });
 }

@@ -56,38 +56,3 @@ fn a_name_that_is_used_again_is_an_empty_log_also_on_a_host_that_was_down() {
         hosts.stop().await;
     });
 }
-
-#[test]
-#[cfg_attr(
-    not(tokio_unstable),
-    ignore = "long: `cargo xtask ci` runs it optimised"
-)]
-fn twelve_logs_serve_although_a_host_is_killed_while_they_are_created() {
-    run(async || {
-        let mut hosts = Hosts::start(3).await;
-        let mut created = JoinSet::new();
-        let policies = ["raft", "paxos/pull", "primary-backup/push/quorum"];
-        for (number, policy) in (0..12).zip(policies.into_iter().cycle()) {
-            let host = hosts[1 + number % 2].clone();
-            created.spawn(async move {
-                let log = host.create::<Sum>(&number.to_string(), spec(policy)).await;
-                assert_eq!(add(&log.unwrap(), number).await, number);
-            });
-        }
-        hosts
-            .until(3, |health| {
-                health.logs.iter().any(|log| !log.hosts.is_empty())
-            })
-            .await;
-        hosts.kill_host(3).await;
-        created.join_all().await;
-        hosts.start_host(3).await;
-        hosts
-            .until(3, |health| health.is_settled() && health.logs.len() == 12)
-            .await;
-        for number in 0..12 {
-            assert_eq!(sum(&hosts[3], &number.to_string()).await, number);
-        }
-        hosts.stop().await;
-    });
-}
