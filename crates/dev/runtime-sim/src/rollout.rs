@@ -166,7 +166,9 @@ impl Rollout {
     /// Updates the hosts that no fault has ended. A switch that waits for them is an unmet goal.
     pub(crate) fn finish(&self, world: &mut Simulation) {
         let old = self.old.borrow().clone();
-        old.into_iter().for_each(|host| world.restart(host));
+        for host in old {
+            world.restart(host);
+        }
     }
 
     /// Checks a settled cluster: the switch holds for all logs, and leases expire without a command.

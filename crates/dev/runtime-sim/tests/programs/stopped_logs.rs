@@ -604,7 +604,7 @@ fn a_skip_keeps_the_goals_of_its_log() {
                 let log = catalog.find("a").unwrap().1;
                 (
                     log.copies,
-                    log.named_hosts().to_vec(),
+                    log.named_hosts(),
                     log.leader_zone.clone(),
                     log.read_copies.clone(),
                 )

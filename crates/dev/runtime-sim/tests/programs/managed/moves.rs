@@ -132,7 +132,6 @@ fn a_drained_host_is_emptied_and_a_removed_one_ends_until_it_is_added() {
     });
 }
 
-/// The receiver asks again for each chunk that the sender holds back.
 #[test]
 #[cfg_attr(
     not(tokio_unstable),
@@ -143,7 +142,7 @@ fn a_move_ends_although_the_bandwidth_for_snapshots_makes_each_chunk_late() {
         world.draw_limits();
         world.lower_limits(&["queued reads of snapshots", "chunk of a sent snapshot"]);
         world.start(4, async |host| {
-            let slow = |config: ClusterConfig| config.snapshot_bytes_per_second(100);
+            let slow = |config: ClusterConfig| config.snapshot_bytes_per_second(20);
             host.start(|config| slow(config).machine("list", List::default))
                 .await?;
             Ok(())
@@ -154,9 +153,11 @@ fn a_move_ends_although_the_bandwidth_for_snapshots_makes_each_chunk_late() {
             for id in 0..300 {
                 log.execute(&(id, "x".repeat(1000))).await?;
             }
-            cluster.move_to("a", &[1, 2, 4].map(NodeId)).await?;
-            soon(cluster.until_settled()).await?;
-            Ok(())
+            Ok(cluster.move_to("a", &[1, 2, 4].map(NodeId)).await?)
         });
+        let began = world.elapsed();
+        world.settle();
+        let took = world.elapsed().saturating_sub(began);
+        assert!(took.as_secs() > 60, "no snapshot was held back: {took:?}");
     });
 }
