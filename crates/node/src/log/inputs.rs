@@ -103,8 +103,7 @@ impl<S: StateMachine> Queues<S> {
         poll_messages: impl FnOnce(&Context<'_>) -> bool,
         context: &mut Context<'_>,
     ) -> bool {
-        // An iteration takes all other inputs, but learns of the signal only here. So nothing may
-        // hide it.
+        // An iteration takes all other inputs, but not the signal. So nothing may hide it here.
         let durable = self.run.durable.as_mut().filter(|_| wait.awaits_sync);
         if self.stop.poll_news(context)
             || durable.is_some_and(|durable| durable.poll_news(context))
@@ -180,6 +179,11 @@ impl StopSignal {
         }
         self.raised = self.observer.poll_risen(context).is_ready();
         self.raised
+    }
+
+    /// Notices the signal without waiting for it.
+    pub(crate) fn look(&mut self) {
+        self.raised |= !matches!(self.observer.observe(), Ok(None));
     }
 
     pub(crate) const fn is_raised(&self) -> bool {

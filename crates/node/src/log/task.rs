@@ -93,6 +93,10 @@ impl<S: StateMachine> Task<S> {
                 Err(stopped) => return stopped,
             };
             self.publisher.turns.end();
+            if wait.is_busy {
+                // Under load, no later turn may come to wait.
+                self.queues.stop.look();
+            }
             let ready_at_once = wait.is_busy || self.ready(wait).await;
             let is_alone = self.outputs.io.connections.is_alone();
             if wait.open > 0 {

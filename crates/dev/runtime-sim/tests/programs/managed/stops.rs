@@ -1,5 +1,8 @@
 //! Planned stops.
 
+use quorate::simulation::simulate;
+use quorate_runtime_sim::list::List;
+
 use super::*;
 
 #[test]
@@ -25,5 +28,35 @@ fn a_host_passes_its_leads_on_and_the_next_one_may_not_stop_before_it_is_back() 
         hosts.until(2, Health::is_ok).await;
         assert_eq!(hosts[2].ok_to_stop().await, Ok(()));
         hosts.stop().await;
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_host_stops_although_its_copy_never_runs_out_of_work() {
+    simulate([0], |world| {
+        world.draw_limits();
+        world.lower_limits(&["bytes applied in a turn"]);
+        world.start(3, async |host| {
+            let cluster = host
+                .start(|config| config.machine("list", List::default))
+                .await?;
+            let place = spec("raft").hosts([1, 2, 3].map(NodeId));
+            let log = cluster.create::<List>("a", place).await?;
+            while host.id() == 1 {
+                log.execute(&(0, "x".repeat(100))).await?;
+                sleep(Duration::from_millis(50)).await;
+            }
+            Ok(())
+        });
+        world.make_late(3, Duration::from_secs(1));
+        world.wait(Duration::from_secs(10));
+        let began = world.elapsed();
+        world.stop(3);
+        let took = world.elapsed().saturating_sub(began);
+        assert!(took.as_secs() < 30, "{took:?}");
     });
 }
