@@ -678,7 +678,7 @@ fn nothing_expires_in_the_archive_until_each_host_had_time_to_tell_its_setting()
     // Release 0.1.4 tells only of its uploads.
     let mut older = report(Condition::Whole);
     older.details = Some(Details::default());
-    older.copies.entry(COPY).or_default().notes.archive.0 = Some(Default::default());
+    older.copies.entry(COPY).or_default().notes.archive.0 = Some(crate::Archived::default());
     assert!(bench.keeper.hosts_know_archive_format(2, false));
     bench.report = Some(older);
     bench.run(1);
