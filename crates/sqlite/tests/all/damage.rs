@@ -225,3 +225,34 @@ fn a_query_that_outlasts_a_clean_stop_changes_no_file() {
     let before = view(count.clone()).unwrap();
     assert_eq!(open(folder.path()).answer_query(count), Ok(before));
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_sector_that_cannot_be_read_is_damage() {
+    use std::os::fd::AsRawFd;
+
+    let halt_after = |fault: fn(&Path)| {
+        let folder = TempDir::new().unwrap();
+        filled(folder.path(), 20).close().unwrap();
+        let mut machine = open(folder.path());
+        fault(&folder.path().join("database.sqlite"));
+        write(&mut machine, "UPDATE t SET body = body || 'x'").unwrap_err();
+        machine.halted().unwrap().to_owned()
+    };
+    let fail_reads = |file: &Path| {
+        let write_only = File::options().write(true).open(file).unwrap();
+        let file = file.canonicalize().unwrap();
+        for entry in fs::read_dir("/proc/self/fd").unwrap().flatten() {
+            if fs::read_link(entry.path()).is_ok_and(|target| target == file) {
+                let number = entry.file_name().to_str().unwrap().parse().unwrap();
+                // SAFETY: Only this thread uses the file, and the descriptor stays open.
+                assert_eq!(
+                    unsafe { libc::dup2(write_only.as_raw_fd(), number) },
+                    number
+                );
+            }
+        }
+    };
+    let flip_a_bit = |file: &Path| flip(file, 8 * 30_000);
+    assert_eq!(halt_after(fail_reads), halt_after(flip_a_bit));
+}

@@ -205,3 +205,18 @@ fn random_bytes_beyond_the_limit_are_not_allocated() {
         "{too_large:?}"
     );
 }
+
+#[tokio::test]
+#[cfg(target_os = "linux")]
+async fn a_vacuum_without_room_is_refused_before_it_enters_the_log() {
+    let copies = Copies::switched("CREATE TABLE t (a)");
+    assert_eq!(copies.running.check_command(crate::copies::VACUUM), Ok(()));
+    // Within a runtime, a query leaves its connection open for the next look at the size.
+    copies.query("SELECT 1").unwrap();
+    // The name of the database then leads to a file system without free blocks.
+    let file = copies.folder.path().join("database.sqlite");
+    std::fs::remove_file(&file).unwrap();
+    std::os::unix::fs::symlink("/proc/version", &file).unwrap();
+    let checked = copies.running.check_command(crate::copies::VACUUM);
+    assert_eq!(checked, Err(quorate::RequestError::NoRoom));
+}

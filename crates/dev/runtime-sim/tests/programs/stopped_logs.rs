@@ -658,3 +658,36 @@ fn requests_to_a_log_that_hangs_block_neither_other_logs_nor_its_skip() {
         });
     }
 }
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_skip_is_refused_if_a_host_without_a_fence_returns_while_the_others_set_theirs() {
+    simulate([0], |world| {
+        begin(world, "raft");
+        set_bugs(&[(BAD, Bug::Panics)]);
+        send(world, BAD);
+        until_calm(world);
+        world.isolate(3);
+        world.wait(SECOND * 5);
+        world.on(1, async |cluster| Ok(cluster.drain(NodeId(3)).await?));
+        let confirmed = world.on(2, async |cluster| {
+            let skip = cluster.skip_command("a").await?;
+            let confirmed = tokio::task::spawn_local(skip.confirm());
+            while cluster.catalog().find("a (restoring)").is_none() {
+                tokio::time::sleep(SECOND / 1000).await;
+            }
+            Ok(confirmed)
+        });
+        // So host 1 stores its fence only after host 3 is back.
+        world.hang_disk(1);
+        world.wait(SECOND / 2);
+        world.mend_links(3);
+        world.wait(SECOND * 2);
+        world.heal();
+        let error = world.on(2, async |_| Ok(confirmed.await?.unwrap_err()));
+        assert_has(&error.to_string(), "its hosts have changed");
+    });
+}

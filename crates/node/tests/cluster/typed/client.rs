@@ -248,13 +248,16 @@ async fn a_port_with_tls_serves_only_clients_with_a_certificate() {
 #[ignore = "long: `cargo xtask long-tests` runs it"]
 async fn a_command_whose_reply_exceeds_the_limit_is_not_called_refused() {
     #[derive(Clone, Default, Serialize, Deserialize)]
-    struct Filler;
+    struct Filler {
+        last_reply_bytes: usize,
+    }
 
     impl TypedStateMachine for Filler {
         type Command = usize;
         type Reply = String;
 
         fn apply(&mut self, _: ApplyContext, bytes: usize) -> String {
+            self.last_reply_bytes = bytes;
             "x".repeat(bytes)
         }
     }
@@ -271,8 +274,9 @@ async fn a_command_whose_reply_exceeds_the_limit_is_not_called_refused() {
     let mut config = ClientConfig::new(CLUSTER, [listen(&node, |_| {}).await]);
     config.timeouts.deadline = Duration::from_secs(3);
     let client = Client::<Filler>::new(config);
-    while client.execute(&0).await.is_err() {}
+    within(async { while client.execute(&0).await.is_err() {} }).await;
     let error = client.execute(&(129 << 20)).await.map(drop).unwrap_err();
+    assert_eq!(state(&node).await.last_reply_bytes, 129 << 20);
     assert!(error.may_have_applied(), "{error}");
     node.stop().await;
 }

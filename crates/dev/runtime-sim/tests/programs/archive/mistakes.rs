@@ -501,3 +501,39 @@ impl quorate::Queryable for Filler {
 
     fn query(&self, (): ()) {}
 }
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn idle_leader_uploads_nothing_once_a_later_one_has_uploaded() {
+    for (policy, problem) in [
+        ("raft", "later writes"),
+        ("primary-backup/push/one/local", "entries of a later leader"),
+    ] {
+        simulate([0], |world| {
+            let store = FaultyStore::new(0);
+            start_with(world, 1, archive_in(&store).keep(70 * SECOND));
+            world.on(1, async move |cluster| {
+                create(&cluster, "a", policy).await?;
+                write(&cluster, "a", [1]).await?;
+                cluster.until_archived("a").await?;
+                sleep(5 * SECOND).await;
+                let last = objects(&store, "_piece").await.pop().unwrap().to_string();
+                let (place, rest) = last.split_once("_piece").unwrap();
+                let (first, _series) = rest.split_once('_').unwrap();
+                let piece = Path::from(format!("{place}_piece{first}_{}-1-1", u32::MAX));
+                store.put(&piece, "of a later leader".into()).await?;
+                let before = objects(&store, "_piece").await;
+                // Without a write, only the sweep for expired objects looks at the store.
+                sleep(30 * SECOND).await;
+                write(&cluster, "a", [2]).await?;
+                cluster.until_archived("a").await.unwrap_err();
+                until_health_says(&cluster, problem).await;
+                assert_eq!(objects(&store, "_piece").await, before);
+                Ok(())
+            });
+        });
+    }
+}

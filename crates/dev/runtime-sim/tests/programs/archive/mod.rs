@@ -1,5 +1,6 @@
 //! The archive, one hazard at a time. `sim --log runtime --archive` mixes faults at random.
 
+mod builds;
 mod damage;
 mod mistakes;
 mod packs;

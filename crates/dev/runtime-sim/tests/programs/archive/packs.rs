@@ -275,3 +275,34 @@ fn no_pack_is_called_archived_in_a_store_that_was_emptied() {
         });
     });
 }
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn new_leader_uploads_again_what_the_packs_of_the_former_have_only_damaged() {
+    simulate([0], |world| {
+        let store = start(world, 3);
+        world.on(2, async |cluster| write_all(&cluster, 0..5).await);
+        world.crash(1);
+        world.on(2, async move |cluster| {
+            let packs = objects(&*store.inner, "/packs/").await;
+            assert!(packs.len() >= 5);
+            for path in packs {
+                let mut bytes = store.inner.get(&path).await?.bytes().await?.to_vec();
+                // The pieces follow the table of contents.
+                let in_last_piece = bytes.len() - 8;
+                bytes[in_last_piece] ^= 1;
+                store.inner.put(&path, bytes.into()).await?;
+            }
+            write_all(&cluster, 5..8).await?;
+            for name in LOGS {
+                cluster.until_archived(name).await?;
+                let latest = ids_at(&archive_in(&store), name, Moment::Latest).await?;
+                assert_eq!(latest, (0..8).collect::<Vec<_>>(), "{name}");
+            }
+            Ok(())
+        });
+    });
+}

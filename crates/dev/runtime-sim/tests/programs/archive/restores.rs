@@ -1,8 +1,10 @@
 //! Restores into a running cluster.
 
-use quorate::archive::{Moment, Restore};
+use std::sync::Arc;
+
+use quorate::archive::{Archive, Moment, Restore};
 use quorate::simulation::SimulatedHost;
-use quorate::simulation::{elapsed, simulate};
+use quorate::simulation::{Simulation, elapsed, simulate};
 use quorate::{Cluster, LogSpec, NodeId, ReadCopies, ReadLevel};
 use quorate_runtime_sim::list::List;
 use quorate_runtime_sim::store::FaultyStore;
@@ -14,6 +16,7 @@ use super::{
     write,
 };
 use crate::Result;
+use crate::process::TICK;
 use crate::queue::Queue;
 
 #[test]
@@ -286,11 +289,12 @@ fn restore_of_all_archived_logs_waits_once_for_a_store_that_takes_nothing() {
 fn new_cluster_gets_the_versions_in_force_from_the_archive() {
     simulate(0..1, |world| {
         let saved = archive_in(&FaultyStore::new(0));
-        world.start(1, async |host: SimulatedHost| {
+        let program = async |host: SimulatedHost| {
             host.start(|config| machines(config).machine("queue", Queue::default))
                 .await?;
             Ok(())
-        });
+        };
+        world.start(1, program);
         let saved = world.on(1, async |cluster| {
             // No log has that version.
             create(&cluster, "a", "raft").await?;
@@ -299,6 +303,19 @@ fn new_cluster_gets_the_versions_in_force_from_the_archive() {
             Ok(saved)
         });
         lose_all(world, 1);
+        world.start(1, async |host: SimulatedHost| {
+            // This machine has only version 1.
+            host.start(|config| machines(config).machine("queue", List::default))
+                .await?;
+            Ok(())
+        });
+        world.settle();
+        let saved = world.on(1, async |cluster| {
+            assert_fails(cluster.restore_all(&saved).await, "needs version 2");
+            assert!(cluster.catalog().find("a").is_none());
+            Ok(saved)
+        });
+        world.update(2, program);
         world.on(1, async move |cluster| {
             cluster.restore_all(&saved).await?;
             assert_eq!(cluster.catalog().version_of("queue"), 2);
@@ -391,6 +408,94 @@ fn log_that_is_archived_before_its_first_write_answers_for_no_earlier_time() {
             assert_eq!(ids_at(&archive, "a", while_empty).await?, [0; 0]);
             let before_both = std::time::UNIX_EPOCH.into();
             assert_fails(ids_at(&archive, "a", before_both).await, "does not have");
+            Ok(())
+        });
+    });
+}
+
+/// Starts a new cluster of three hosts, whose log `a` is empty. In the archive, that has one item.
+fn start_with_an_empty_log(world: &mut Simulation) -> Archive {
+    let store = start(world, 3, "raft");
+    world.on(1, async |cluster| {
+        write(&cluster, "a", [1]).await?;
+        Ok(cluster.until_archived("a").await?)
+    });
+    lose_all(world, 3);
+    world.on(1, async |cluster| create(&cluster, "a", "raft").await);
+    world.settle();
+    archive_in(&store)
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn empty_log_is_not_replaced_while_one_of_its_hosts_may_not_know_of_that() {
+    simulate([0], |world| {
+        let archive = start_with_an_empty_log(world);
+        world.isolate(3);
+        let archive = world.on(1, async |cluster| {
+            assert_fails(cluster.restore_all(&archive).await, "may still take writes");
+            assert_eq!(ids(&cluster, "a").await?, [0; 0]);
+            Ok(archive)
+        });
+        world.heal();
+        world.settle();
+        world.on(1, async move |cluster| {
+            cluster.restore_all(&archive).await?;
+            assert_eq!(ids(&cluster, "a").await?, [1]);
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn empty_log_stays_if_its_replacement_is_dropped_just_after_the_order() {
+    simulate([0], |world| {
+        let archive = start_with_an_empty_log(world);
+        let leader = world.health(1).unwrap().catalog.leader.unwrap().0;
+        // The restoring host is so far away that the drop comes before its next look.
+        let far = leader % 3 + 1;
+        world.set_latency(far, leader, SECOND / 5);
+        world.on(leader, async |cluster| {
+            spawn_local(async move {
+                while cluster.catalog().find("a (restoring)").is_none() {
+                    sleep(TICK).await;
+                }
+                cluster.drop("a (restoring)").await.unwrap();
+            });
+            Ok(())
+        });
+        world.on(far, async move |cluster| {
+            assert_fails(cluster.restore_all(&archive).await, "was given up");
+            write(&cluster, "a", [2]).await?;
+            assert_eq!(ids(&cluster, "a").await?, [2]);
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn running_log_is_not_restored_from_a_listing_that_lacks_its_last_writes() {
+    simulate([0], |world| {
+        let store = start(world, 1, "raft");
+        world.on(1, async move |cluster| {
+            write(&cluster, "a", [1]).await?;
+            cluster.until_archived("a").await?;
+            let lagging = Archive::new(Arc::new(store.inner.fork()));
+            write(&cluster, "a", [2]).await?;
+            let restored = cluster.restore_from(&lagging, Restore::log("a").replacing());
+            assert_fails(restored.await, "does not list the last uploads");
+            assert_eq!(ids(&cluster, "a").await?, [1, 2]);
             Ok(())
         });
     });

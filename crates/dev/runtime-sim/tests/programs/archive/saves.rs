@@ -1,5 +1,6 @@
 //! One call that saves all logs.
 
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::join_all;
@@ -10,7 +11,7 @@ use quorate::{Cluster, ClusterConfig, LogSpec, NodeId};
 use quorate_runtime_sim::list::List;
 use quorate_runtime_sim::store::FaultyStore;
 use quorate_transport::{LinkFault, TrafficDirection};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{
     SECOND, archive_in, assert_fails, create, ids, ids_at, lose_all, machines, offline, start,
@@ -86,6 +87,34 @@ fn log_from_another_archive_does_not_count_as_restored() {
     });
 }
 
+/// Starts three hosts with a log `a` that has the item 1. Its leader comes first.
+async fn start_three(policy: &str) -> (Vec<Cluster>, [PathBuf; 3]) {
+    let dir = temp_dir();
+    let ids = [1, 2, 3].map(NodeId);
+    let mut dirs = ids.map(|id| dir.path().join(id.to_string()));
+    let seeds = ids.map(|id| (id, format!("127.0.0.1:700{id}")));
+    let mut hosts = Vec::new();
+    for (id, dir) in ids.iter().zip(&dirs) {
+        let config = machines(ClusterConfig::new(*id, dir, seeds.clone()));
+        hosts.push(Cluster::start(config).await.unwrap());
+    }
+    let spec = LogSpec::new(policy.parse().unwrap()).hosts(ids);
+    hosts[0].create::<List>("a", spec).await.unwrap();
+    write(&hosts[0], "a", [1]).await.unwrap();
+    hosts[0].until_settled().await.unwrap();
+    let leader = hosts[0].health().await.log("a").unwrap().leader;
+    let place = ids.iter().position(|id| Some(*id) == leader).unwrap();
+    hosts.rotate_left(place);
+    dirs.rotate_left(place);
+    (hosts, dirs)
+}
+
+fn cut(host: &Cluster, other: &Cluster) {
+    for direction in [TrafficDirection::In, TrafficDirection::Out] {
+        host.faults().set(other.id(), direction, LinkFault::cut());
+    }
+}
+
 #[test]
 #[cfg_attr(
     not(tokio_unstable),
@@ -93,25 +122,10 @@ fn log_from_another_archive_does_not_count_as_restored() {
 )]
 fn a_rescue_prefers_the_copy_of_the_later_leader_to_a_longer_one() {
     run(async || {
-        let dir = temp_dir();
-        let ids = [1, 2, 3].map(NodeId);
-        let dirs = ids.map(|id| dir.path().join(id.to_string()));
-        let seeds = ids.map(|id| (id, format!("127.0.0.1:700{id}")));
-        let mut hosts = Vec::new();
-        for (id, dir) in ids.iter().zip(&dirs) {
-            let config = machines(ClusterConfig::new(*id, dir, seeds.clone()));
-            hosts.push(Cluster::start(config).await.unwrap());
-        }
-        let spec = LogSpec::default().hosts(ids);
-        let log = hosts[0].create::<List>("a", spec).await.unwrap();
-        write(&hosts[0], "a", [1]).await.unwrap();
-        hosts[0].until_settled().await.unwrap();
-
-        for other in &ids[1..] {
-            for direction in [TrafficDirection::In, TrafficDirection::Out] {
-                hosts[0].faults().set(*other, direction, LinkFault::cut());
-            }
-        }
+        let (hosts, dirs) = start_three("raft").await;
+        let log = hosts[0].log::<List>("a").await.unwrap();
+        cut(&hosts[0], &hosts[1]);
+        cut(&hosts[0], &hosts[2]);
         let command = (2, String::new());
         let lost = join_all((0..50).map(|_| log.execute(&command)));
         timeout(SECOND / 10, lost).await.unwrap_err();
@@ -122,5 +136,43 @@ fn a_rescue_prefers_the_copy_of_the_later_leader_to_a_longer_one() {
         let archive = archive_in(&FaultyStore::new(0));
         archive.save_stopped(&dirs, &offline()).await.unwrap();
         assert_eq!(ids_at(&archive, "a", Moment::Latest).await.unwrap(), [1, 3]);
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_rescue_prefers_a_whole_copy_to_one_with_later_entries_behind_a_hole() {
+    run(async || {
+        let (hosts, dirs) = start_three("paxos").await;
+        let leader = &hosts[0];
+        let log = leader.log::<List>("a").await.unwrap();
+        log.execute(&(2, String::new())).await.unwrap();
+        cut(leader, &hosts[2]);
+        log.execute(&(3, String::new())).await.unwrap();
+        sleep(SECOND / 20).await;
+        cut(leader, &hosts[1]);
+        // The third host gets the next entry, but cannot ask for the one that it has missed.
+        leader
+            .faults()
+            .set(hosts[2].id(), TrafficDirection::Out, LinkFault::default());
+        let command = (4, String::new());
+        timeout(SECOND / 20, log.execute(&command))
+            .await
+            .unwrap_err();
+        cut(leader, &hosts[2]);
+        cut(&hosts[1], &hosts[2]);
+        join_all(hosts.iter().map(Cluster::shutdown)).await;
+
+        for dirs in [[&dirs[1], &dirs[2]], [&dirs[2], &dirs[1]]] {
+            let archive = archive_in(&FaultyStore::new(0));
+            let reports = archive.save_stopped(&dirs, &offline()).await.unwrap();
+            let saved = ids_at(&archive, "a", Moment::Latest).await.unwrap();
+            assert_eq!(saved, [1, 2, 3]);
+            let notes = reports[0].notes.concat();
+            assert!(notes.contains("is missing"), "no copy has a hole: {notes}");
+        }
     });
 }
