@@ -246,10 +246,8 @@ fn a_sector_that_cannot_be_read_is_damage() {
             if fs::read_link(entry.path()).is_ok_and(|target| target == file) {
                 let number = entry.file_name().to_str().unwrap().parse().unwrap();
                 // SAFETY: Only this thread uses the file, and the descriptor stays open.
-                assert_eq!(
-                    unsafe { libc::dup2(write_only.as_raw_fd(), number) },
-                    number
-                );
+                let replaced = unsafe { libc::dup2(write_only.as_raw_fd(), number) };
+                assert_eq!(replaced, number);
             }
         }
     };
