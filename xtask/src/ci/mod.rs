@@ -34,7 +34,7 @@ Arguments:
   <STEP>...  Run only the steps with these names
 
 Options:
-      --all      Also fresh seeds, demos, counts, a soak, and the upgrade from the last release
+      --all      Also long tests, fresh seeds, rustdoc, Redis clients, demos, counts, and the upgrade
       --release  Also all that a release needs; takes hours
       --list     Print the names of all steps, with their tiers and commands
   -h, --help     Print help";

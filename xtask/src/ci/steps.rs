@@ -40,6 +40,8 @@ fn code(seed: u32) -> Vec<Step> {
     // the other examples, and `counter` runs as a doctest.
     const BUILD: &str = "build --workspace --example embed --example undo --example mutants \
         --example tidy --bin quorate-lab --bin quorate-kv";
+    // In the workspace, other packages turn its features on.
+    const NODE: &str = "check --package quorate-node";
     const PS: &str = "test --workspace --bins ps_follows -- --ignored";
     // With an example, the dependencies have the features of the tests, so clippy has checked them already.
     const DOCS: &str = "doc --workspace --no-deps --lib --bin xtask --bin *-lab --example counter";
@@ -59,13 +61,8 @@ fn code(seed: u32) -> Vec<Step> {
         Step::new("fresh-tests", Cargo, "test --tests --no-fail-fast")
             .env("PROPTEST_RNG_SEED", &seed.to_string())
             .tier(All),
-        Step::new("long-tests", Xtask, "long-tests"),
-        // In the workspace, other packages turn its features on.
-        Step::new(
-            "node-without-features",
-            Cargo,
-            "check --package quorate-node",
-        ),
+        Step::new("long-tests", Xtask, "long-tests").tier(All),
+        Step::new("node-without-features", Cargo, NODE).tier(All),
         Step::new("processes-as-on-macos", Cargo, PS).needs(&[needs::PS]),
         Step::new(PROGRAMS, Cargo, BUILD),
         Step::new("tidy", Built("examples/tidy"), "").after(PROGRAMS),
@@ -73,7 +70,9 @@ fn code(seed: u32) -> Vec<Step> {
         Step::new("mutants-apply", Built("examples/mutants"), patches)
             .after(PROGRAMS)
             .needs(&[needs::PATCH]),
-        Step::new("documentation", Cargo, DOCS).env("RUSTDOCFLAGS", deny),
+        Step::new("documentation", Cargo, DOCS)
+            .env("RUSTDOCFLAGS", deny)
+            .tier(All),
     ]
 }
 
@@ -97,8 +96,7 @@ fn processes() -> Result<Vec<Step>> {
     };
     Ok(vec![
         with_server("demo", lab, DEMO),
-        with_server("redis-clients", clients, "").needs(CLIENTS),
-        with_server("more-redis-clients", clients, "--all")
+        with_server("redis-clients", clients, "--all")
             .needs(CLIENTS)
             .tier(All),
         with_server("demo-grow", lab, "demo --grow --server").tier(All),
@@ -172,7 +170,7 @@ fn simulated_tests() -> [Step; 6] {
         Step::new(CHECKED_BUILD, CheckedCargo("build"), BUILD),
         test("simulated-tests", &format!("{LONG} --skip forty_five")),
         test("simulated-programs", "--test programs"),
-        test("modelled-networks", NETWORKS),
+        test("modelled-networks", NETWORKS).tier(All),
         test("simulated-growth", &format!("{LONG} forty_five")).tier(All),
         test("scenes-of-play", &format!("{NETWORKS} -- --ignored")).tier(All),
     ]
