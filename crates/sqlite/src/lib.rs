@@ -23,6 +23,7 @@ mod readers;
 mod rows;
 mod rules;
 mod schema;
+mod scratch;
 mod snapshot;
 mod stack;
 mod state;

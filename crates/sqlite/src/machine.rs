@@ -21,7 +21,7 @@ use crate::state::{STATE_QUERY, State, VERSION_QUERY};
 use crate::statement::Command;
 use crate::vfs::{Vfs, with_time};
 use crate::writer::Writer;
-use crate::{Output, SqlError, Statement, closed};
+use crate::{Output, SqlError, Statement, closed, scratch};
 
 /// Name of the database in its folder.
 pub(crate) const DATABASE: &str = "database.sqlite";
@@ -258,6 +258,7 @@ impl DiskMachine for Sqlite {
         // The last connection moves the write-ahead log into the database, which changes checksums.
         drop(self);
         vfs.unless_damaged(Ok(())).map_err(io::Error::other)?;
+        scratch::remove_all(&vfs.file)?;
         closed::write(&vfs.file, &state, &vfs.checksums)
     }
 }

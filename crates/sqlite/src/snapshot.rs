@@ -20,9 +20,9 @@ use crate::SqlError;
 use crate::checksums::DatabaseChecksums;
 use crate::connection::Connection;
 use crate::disk_space::free_bytes;
-use crate::files::folder_of;
 use crate::readers::View;
 use crate::rules::Rules;
+use crate::scratch;
 use crate::state::State;
 use crate::streamed_pages::StreamedPages;
 use crate::vfs::Vfs;
@@ -84,7 +84,7 @@ struct CopiedPages {
 
 impl CopiedPages {
     fn new(view: &View, source: &Vfs) -> io::Result<Self> {
-        let file = NamedTempFile::new_in(folder_of(&source.file))?;
+        let file = scratch::create(&source.file)?;
         let checksums = DatabaseChecksums::new(source.checksums.page_bytes());
         let vfs = Vfs::new(file.path().into(), checksums)?;
         copy_view(view, source, &vfs).map(|()| Self {

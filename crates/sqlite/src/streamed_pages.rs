@@ -9,11 +9,10 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::{io, thread};
 
 use bytes::Bytes;
-use tempfile::NamedTempFile;
 
 use crate::checksums::DatabaseChecksums;
-use crate::files::folder_of;
 use crate::readers::View;
+use crate::scratch;
 use crate::snapshot::copy_view;
 use crate::vfs::Vfs;
 
@@ -91,7 +90,7 @@ impl StreamedPages {
 }
 
 fn pass_on(view: &View, source: &Vfs, pages: SyncSender<Written>) -> io::Result<()> {
-    let empty = NamedTempFile::new_in(folder_of(&source.file))?;
+    let empty = scratch::create(&source.file)?;
     let checksums = DatabaseChecksums::new(source.checksums.page_bytes());
     let target = Vfs::new(empty.path().into(), checksums)?;
     target.diverted.get_or_init(|| pages);

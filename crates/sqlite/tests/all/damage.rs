@@ -254,3 +254,23 @@ fn a_sector_that_cannot_be_read_is_damage() {
     let flip_a_bit = |file: &Path| flip(file, 8 * 30_000);
     assert_eq!(halt_after(fail_reads), halt_after(flip_a_bit));
 }
+
+#[test]
+fn a_snapshot_that_outlasts_a_clean_stop_is_whole_and_changes_no_file() {
+    let folder = TempDir::new().unwrap();
+    let machine = filled(folder.path(), 20);
+    let count = "SELECT count(body) FROM t";
+    let before = query(&machine, count).unwrap();
+    let mut snapshot = machine.snapshot();
+    snapshot.prepare().unwrap();
+    machine.close().unwrap();
+    let at_the_stop = files_in(folder.path());
+
+    let mut chunks = std::iter::from_fn(move || snapshot.next_chunk(4096));
+    let other = TempDir::new().unwrap();
+    let loaded = Sqlite::load(&LogContext::new("test"), other.path(), &mut chunks).unwrap();
+    drop(chunks);
+    assert_eq!(query(&loaded, count).as_ref(), Ok(&before));
+    assert_eq!(files_in(folder.path()), at_the_stop);
+    assert_eq!(query(&open(folder.path()), count), Ok(before));
+}
