@@ -224,6 +224,13 @@ impl Keeper {
             return Some(
                 "the log of the catalog still lists the former host with its id".to_owned(),
             );
+        } else if is_member && !self.may_join(theirs) {
+            // To add it again would not help: that keeps the address of a member.
+            let listed = self.catalog.hosts[&theirs.id].record.address.escape_debug();
+            return Some(format!(
+                "it has neither a certificate nor the name of the cluster, which knows its id at \
+                 {listed}: start it at that address, or with a new id"
+            ));
         } else if !self.may_join(theirs) || !(is_member || self.catalog.is_managed) {
             let address = theirs.record.address.escape_debug();
             return Some(format!(

@@ -186,7 +186,7 @@ pub enum Cause {
     DroppedLogHangs(NodeId),
     NotAdded {
         host: NodeId,
-        /// `None` unless it has asked this host, too.
+        /// Address at which to add it. `None` for a member, and unless it has asked this host, too.
         address: Option<String>,
         why: String,
     },

@@ -169,6 +169,7 @@ impl View<'_> {
                 let address = self
                     .outsiders
                     .get(&host)
+                    .filter(|_| self.catalog.state_of(host) == HostState::Removed)
                     .map(|address| (*address).to_owned());
                 add(host, Cause::NotAdded { host, address, why });
             }

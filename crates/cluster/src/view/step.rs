@@ -49,7 +49,7 @@ pub enum Step {
     // Orders.
     Admit {
         host: NodeId,
-        /// `None` unless it has asked this host, too.
+        /// Address at which to add it. `None` for a member, and unless it has asked this host, too.
         address: Option<String>,
     },
     /// Drains a host that is dead.
@@ -252,7 +252,7 @@ impl Step {
     fn for_console(&self) -> Option<String> {
         Some(match self {
             Self::Admit { host, .. } => format!(
-                "if host {host} belongs to this cluster, add it, as the status of each member \
+                "if host {host} belongs to this cluster, admit it as the status of each member \
                  shows. Otherwise stop it"
             ),
             Self::Verify => {

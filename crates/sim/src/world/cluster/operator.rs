@@ -153,8 +153,25 @@ impl World<'_> {
                 // It starts again with present hosts as its seeds.
                 self.crash(self.places[member], None);
             }
+            if let Some(listed) = self.address_to_return_to(member) {
+                self.crash(self.places[member], None);
+                self.cluster_mut().places[member].address = listed;
+            }
         }
         self.give_orders()
+    }
+
+    /// Returns the address in the catalog, if the health of an empty host advises to start it there.
+    fn address_to_return_to(&self, member: usize) -> Option<String> {
+        let cluster = self.cluster();
+        let listed = &cluster.truth.hosts.get(&id(member))?.record.address;
+        if !cluster.lacks_name(member) || *listed == cluster.places[member].address {
+            return None;
+        }
+        let driver = self.hosts[self.places[member]].driver.as_ref()?;
+        let advice = format!("{listed}: start it at that address");
+        let is_advised = driver.keeper.view().to_string().contains(&advice);
+        is_advised.then(|| listed.clone())
     }
 
     fn give_orders(&mut self) -> Verdict {

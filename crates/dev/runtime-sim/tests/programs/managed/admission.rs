@@ -55,6 +55,38 @@ fn a_host_without_the_name_or_a_certificate_waits_until_it_is_added() {
 }
 
 #[test]
+fn a_host_without_the_name_is_sent_to_the_address_at_which_it_was_added() {
+    run(async || {
+        let mut hosts = Hosts::new(3);
+        let seeds = [(NodeId(1), hosts.addresses[0].clone())];
+        let [_, elsewhere, listed] = [0, 1, 2].map(|at| hosts.addresses[at].clone());
+        let [first, misplaced, in_place] =
+            [(1, &seeds[0].1), (2, &elsewhere), (2, &listed)].map(|(id, address)| {
+                ClusterConfig::new(NodeId(id), hosts.dir(id), seeds.clone())
+                    .address(address)
+                    .listen_on(Ipv4Addr::UNSPECIFIED.into())
+            });
+        hosts.start_with(first.cluster_name("ours")).await;
+        hosts.until(1, Health::is_settled).await;
+        hosts[1].add(NodeId(2), &listed).await.unwrap();
+
+        hosts.start_with(misplaced).await;
+        let advice = format!("knows its id at {listed}: start it at that address");
+        for id in [1, 2] {
+            hosts
+                .until(id, |health| health.to_string().contains(&advice))
+                .await;
+        }
+        hosts.stop_host(2).await;
+        hosts.start_with(in_place).await;
+        hosts
+            .until(2, |health| health.is_settled() && health.hosts.len() == 2)
+            .await;
+        hosts.stop().await;
+    });
+}
+
+#[test]
 #[cfg_attr(
     not(tokio_unstable),
     ignore = "long: `cargo xtask ci` runs it optimised"
