@@ -127,7 +127,9 @@ fn a_snapshot_that_is_damaged_while_it_waits_does_not_end() {
     let folder = TempDir::new().unwrap();
     let mut snapshot = filled(folder.path(), 20).snapshot();
     snapshot.prepare().unwrap();
-    flip(&files_in(folder.path())[0], 100_000);
+    let mut files = files_in(folder.path()).into_iter();
+    let copy = files.find(|file| file.to_string_lossy().contains("/snapshot-"));
+    flip(&copy.unwrap(), 100_000);
     assert!(catch_unwind(AssertUnwindSafe(|| bytes_of(snapshot))).is_err());
 }
 
