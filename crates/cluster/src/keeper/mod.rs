@@ -55,7 +55,7 @@ use crate::catalog::{Catalog, CopyId, HostRecord, LogId, Order};
 use crate::driver::{Action, Local, LogState, Task};
 use crate::heard::Heard;
 use crate::planner::{Forecast, Planner};
-use crate::report::Phase;
+use crate::report::{Condition, Phase};
 use crate::settings::Settings;
 use crate::view::{Former, Health, View};
 
@@ -361,6 +361,18 @@ impl Keeper {
     pub fn is_known_everywhere(&self, serial: u64) -> bool {
         let mut reports = self.heard.reports().filter(|it| it.cluster.is_some());
         reports.all(|it| it.obeys >= serial)
+    }
+
+    /// Returns `true` if a silent host could still commit a write to a log that is dropped.
+    ///
+    /// The hosts that are heard serve it no more, but their copies vote until they have stopped. A
+    /// host that returns from a pause knows nothing of the drop, and may find a quorum among them.
+    #[doc(hidden)]
+    pub fn may_still_commit(&self, dropped: LogId) -> bool {
+        let mut active = self.catalog.active();
+        let mut copies = self.heard.reports().flat_map(|report| &report.copies);
+        active.any(|host| self.heard.report(host).is_none())
+            && copies.any(|(id, copy)| id.log == dropped && copy.condition != Condition::Closed)
     }
 
     /// Returns the highest index of a log that the catalog or any host has told of.

@@ -233,6 +233,32 @@ fn a_log_that_is_being_replaced_is_not_served_by_a_host_that_is_cut_off() {
 }
 
 #[test]
+fn a_silent_host_may_commit_to_a_dropped_log_until_the_other_copies_have_stopped() {
+    let mut bench = Bench::new(Some(running(HISTORY, &[1, 2, 3], 0)), |_| {});
+    let catalog = Arc::make_mut(bench.local.catalog.as_mut().expect("it exists"));
+    (catalog.apply(Timestamp::ZERO, Order::Drop(COPY.log))).expect("a valid order");
+    bench.report = Some(report(Condition::Closed));
+    assert_eq!(bench.run(2), [Task::Remove]);
+    assert!(bench.keeper.may_still_commit(COPY.log), "with its own copy");
+
+    bench.local.copies.remove(&COPY);
+    bench.run(2);
+    assert!(!bench.keeper.may_still_commit(COPY.log));
+
+    bench.report = Some(report(Condition::Founded));
+    bench.run(2);
+    assert!(bench.keeper.may_still_commit(COPY.log), "with host 2");
+    assert!(!bench.keeper.may_still_commit(LogId::new(2)));
+
+    let third = Report {
+        id: NodeId(3),
+        ..report(Condition::Founded)
+    };
+    bench.receive(3, &Message::Report(bench.millis, third.into()));
+    assert!(!bench.keeper.may_still_commit(COPY.log), "all are heard");
+}
+
+#[test]
 fn a_copy_that_its_log_may_count_on_is_opened_instead_of_deleted() {
     let moved = |log: &mut Log| (log.hosts, log.settled) = (vec![NodeId(2)], Position(5));
     let run = |copy| Bench::new(Some(copy), moved).run(3);

@@ -50,9 +50,20 @@ impl Cluster {
 
     /// Waits until no host that is heard serves a log that the catalog has dropped.
     pub(super) fn until_drops_are_known(&self) -> Pending<'_, ()> {
+        self.until_drops_hold(None)
+    }
+
+    /// Also waits until no silent host can commit a write to the `replaced` log.
+    pub(super) fn until_drops_hold(&self, replaced: Option<LogId>) -> Pending<'_, ()> {
         Box::pin(async move {
             let (serial, until) = (self.catalog().serial, self.deadline());
-            let is_known = || self.ask(move |driver| driver.keeper().is_known_everywhere(serial));
+            let is_known = || {
+                self.ask(move |driver| {
+                    let keeper = driver.keeper();
+                    keeper.is_known_everywhere(serial)
+                        && !replaced.is_some_and(|log| keeper.may_still_commit(log))
+                })
+            };
             while !is_known().await? {
                 if until <= Instant::now() {
                     let why = "the log is dropped, but some host may still serve it";

@@ -208,7 +208,7 @@ impl Cluster {
             restore.used = restore.used.max(Some(used));
             let client = self.restore_log(restore).await?;
             // After a timeout, callers might try again, and discard the writes to the new log.
-            self.until_drops_are_known()
+            self.until_drops_hold(Some(former))
                 .await
                 .map_err(|_| ClusterError::Unknown)?;
             #[cfg(feature = "archive")]

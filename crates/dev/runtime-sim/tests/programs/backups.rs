@@ -1,4 +1,4 @@
-//! Backups in rare moments, which few seeds of the workload reach.
+//! Backups and restores in rare moments, which few seeds of the workload reach.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use quorate::ReadLevel::Linearizable;
 use quorate::simulation::{SimulatedHost, Simulation, simulate};
-use quorate::{Cluster, StateMachine};
+use quorate::{Cluster, LogSpec, StateMachine};
 use tokio::task::spawn_local;
 
 use crate::hosts::{idle, put, start};
-use crate::queue::Queue;
+use crate::queue::{Command, Queue};
 
 /// Starts a log on three hosts, and returns a fourth host without a copy.
-fn start_with_spare_host(world: &mut Simulation) -> SimulatedHost {
-    start(world, 3, "raft");
+fn start_with_spare_host(world: &mut Simulation, policy: &'static str) -> SimulatedHost {
+    start(world, 3, policy);
     let spare = Rc::new(Cell::new(None));
     let place = Rc::clone(&spare);
     world.start(1, move |host: SimulatedHost| {
@@ -33,7 +33,7 @@ fn start_with_spare_host(world: &mut Simulation) -> SimulatedHost {
 )]
 fn a_backup_that_loses_its_source_leaves_the_former_file() {
     simulate(0..6, |world| {
-        let path = start_with_spare_host(world).dir().join("backup");
+        let path = start_with_spare_host(world, "raft").dir().join("backup");
         let to = path.clone();
         world.on(4, async move |cluster| {
             cluster.backup("a", Linearizable, &to).await?;
@@ -51,4 +51,33 @@ fn a_backup_that_loses_its_source_leaves_the_former_file() {
         });
         assert_eq!(queue.jobs.len(), 1);
     });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_host_that_was_paused_during_a_restore_commits_no_write_to_the_former_log() {
+    for policy in ["raft", "paxos", "primary-backup"] {
+        simulate(0..2, |world| {
+            let path = start_with_spare_host(world, policy).dir().join("backup");
+            let former = world.on(3, async |cluster| {
+                let log = cluster.log::<Queue>("a").await?;
+                log.execute(&Command::Put).await?;
+                Ok(log)
+            });
+            world.pause(3);
+            world.wait(Duration::from_secs(5));
+            world.on(4, async move |cluster| {
+                cluster.backup("a", Linearizable, &path).await?;
+                let spec = LogSpec::default();
+                cluster.restore_replacing::<Queue>("a", spec, path).await?;
+                Ok(())
+            });
+            world.heal();
+            let late = world.on(3, async move |_| Ok(former.execute(&Command::Put).await));
+            assert!(late.is_err(), "{policy}: this write is lost: {late:?}");
+        });
+    }
 }
