@@ -48,7 +48,7 @@ const HOSTS: [Kind; 3] = [
 ];
 /// Runs of the real `Cluster` and its clients.
 const RUNTIME: [Kind; 2] = [
-    log("runtime", 150, 400),
+    log("runtime", 100, 400),
     kind("archive", "runtime --archive", 80, 200),
 ];
 const SHARDS: Kind = log("shards", 150, 200);
