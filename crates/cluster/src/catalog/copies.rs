@@ -61,8 +61,12 @@ impl Catalog {
 
     /// Returns the note on the logs that need both of their two copies for a write. `own` is the log
     /// of this catalog.
+    ///
+    /// A log whose number of copies was chosen gets none: nothing could end that note, and programs
+    /// rely on a health that is just `ok`.
     pub(crate) fn note_on_two_copies(&self, own: &Log) -> Option<Cause> {
-        let all = [(LogId::CATALOG, own)].into_iter().chain(self.all_logs());
+        let by_default = self.all_logs().filter(|(_, log)| log.has_default_copies);
+        let all = [(LogId::CATALOG, own)].into_iter().chain(by_default);
         let pairs = all.filter(|(_, log)| {
             log.copies == 2 && log.hosts.len() == 2 && log.policy.write_ack == WriteAck::Quorum
         });

@@ -93,6 +93,18 @@ fn default_log_that_is_made_with_two_copies_keeps_them() {
 }
 
 #[test]
+fn two_copies_get_a_note_unless_they_are_chosen() {
+    let mut catalog = with_default_log(2, true);
+    let log = Arc::make_mut(catalog.logs.get_mut(&LOG).expect("it exists"));
+    log.hosts = vec![host(1), host(2)];
+    let mut own = log.clone();
+    own.copies = 3;
+    assert!(catalog.note_on_two_copies(&own).is_some());
+    catalog.accept([Order::Copies(LOG, 2)]);
+    assert_eq!(catalog.note_on_two_copies(&own), None);
+}
+
+#[test]
 fn only_a_chosen_number_of_copies_blocks_a_drain() {
     let mut catalog = with_default_log(3, true);
     for choice in [

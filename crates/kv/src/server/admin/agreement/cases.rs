@@ -217,6 +217,7 @@ pub(super) const WITH_CATALOG: &[Case] = &[
     }),
     ("two_copies", |scene| {
         scene.order(Order::Copies(TENANT.log, 2));
+        scene.log().has_default_copies = true;
         scene.log().hosts.truncate(2);
     }),
     ("few_copies", |scene| scene.log().copies = 4),
