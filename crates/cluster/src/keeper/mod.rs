@@ -367,12 +367,20 @@ impl Keeper {
     ///
     /// The hosts that are heard serve it no more, but their copies vote until they have stopped. A
     /// host that returns from a pause knows nothing of the drop, and may find a quorum among them.
+    /// Silent hosts that are a majority need no further votes. `before` is a catalog with the log.
     #[doc(hidden)]
-    pub fn may_still_commit(&self, dropped: LogId) -> bool {
-        let mut active = self.catalog.active();
+    pub fn may_still_commit(&self, dropped: LogId, before: &Catalog) -> bool {
+        let active = self.catalog.active();
+        let silent: Vec<_> = active
+            .filter(|host| self.heard.report(*host).is_none())
+            .collect();
+        let is_heard = |host| !silent.contains(&host);
+        let has_silent_majority = |log| before.check_replaceable(log, is_heard).is_err();
         let mut copies = self.heard.reports().flat_map(|report| &report.copies);
-        active.any(|host| self.heard.report(host).is_none())
-            && copies.any(|(id, copy)| id.log == dropped && copy.condition != Condition::Closed)
+        !silent.is_empty()
+            && (has_silent_majority(&before.logs[&dropped])
+                || copies
+                    .any(|(id, copy)| id.log == dropped && copy.condition != Condition::Closed))
     }
 
     /// Returns the highest index of a log that the catalog or any host has told of.

@@ -234,28 +234,39 @@ fn a_log_that_is_being_replaced_is_not_served_by_a_host_that_is_cut_off() {
 
 #[test]
 fn a_silent_host_may_commit_to_a_dropped_log_until_the_other_copies_have_stopped() {
-    let mut bench = Bench::new(Some(running(HISTORY, &[1, 2, 3], 0)), |_| {});
+    let mut bench = Bench::new(Some(running(HISTORY, &[1, 2, 3], 0)), |log| {
+        log.hosts = [1, 2, 3].map(NodeId).into();
+    });
     let catalog = Arc::make_mut(bench.local.catalog.as_mut().expect("it exists"));
+    let before = catalog.clone();
+    let may_commit = |bench: &Bench| bench.keeper.may_still_commit(COPY.log, &before);
     (catalog.apply(Timestamp::ZERO, Order::Drop(COPY.log))).expect("a valid order");
     bench.report = Some(report(Condition::Closed));
     assert_eq!(bench.run(2), [Task::Remove]);
-    assert!(bench.keeper.may_still_commit(COPY.log), "with its own copy");
+    assert!(may_commit(&bench), "with its own copy");
 
     bench.local.copies.remove(&COPY);
+    let mut with_another_log = report(Condition::Founded);
+    let copy = with_another_log.copies.remove(&COPY).expect("it has one");
+    (with_another_log.copies).insert(CopyId::new(LogId::new(2), 0), copy);
+    bench.report = Some(with_another_log);
     bench.run(2);
-    assert!(!bench.keeper.may_still_commit(COPY.log));
+    assert!(!may_commit(&bench));
+
+    bench.report = None;
+    bench.run(4);
+    assert!(may_commit(&bench), "with another silent host");
 
     bench.report = Some(report(Condition::Founded));
     bench.run(2);
-    assert!(bench.keeper.may_still_commit(COPY.log), "with host 2");
-    assert!(!bench.keeper.may_still_commit(LogId::new(2)));
+    assert!(may_commit(&bench), "with host 2");
 
     let third = Report {
         id: NodeId(3),
         ..report(Condition::Founded)
     };
     bench.receive(3, &Message::Report(bench.millis, third.into()));
-    assert!(!bench.keeper.may_still_commit(COPY.log), "all are heard");
+    assert!(!may_commit(&bench), "all are heard");
 }
 
 #[test]

@@ -53,15 +53,21 @@ impl Cluster {
         self.until_drops_hold(None)
     }
 
-    /// Also waits until no silent host can commit a write to the `replaced` log.
-    pub(super) fn until_drops_hold(&self, replaced: Option<LogId>) -> Pending<'_, ()> {
+    /// Also waits until no silent host can commit a write to the `replaced` log. That comes with the
+    /// last catalog that had it.
+    pub(super) fn until_drops_hold(
+        &self,
+        replaced: Option<(LogId, Arc<Catalog>)>,
+    ) -> Pending<'_, ()> {
         Box::pin(async move {
             let (serial, until) = (self.catalog().serial, self.deadline());
             let is_known = || {
+                let replaced = replaced.clone();
                 self.ask(move |driver| {
                     let keeper = driver.keeper();
                     keeper.is_known_everywhere(serial)
-                        && !replaced.is_some_and(|log| keeper.may_still_commit(log))
+                        && !replaced
+                            .is_some_and(|(log, before)| keeper.may_still_commit(log, &before))
                 })
             };
             while !is_known().await? {

@@ -1,5 +1,6 @@
 //! Logs that begin from a backup.
 
+use std::convert::Infallible;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -165,7 +166,8 @@ impl Cluster {
     /// [`ClusterError::Refused`] if the log has another kind, if it is dropped meanwhile or is
     /// being replaced already, or if some host may run an older program. It is also refused while
     /// a majority of the log's hosts is silent and not drained, because those may still take
-    /// writes. After [`ClusterError::Unknown`], the log may be replaced. Otherwise as [`Self::restore`].
+    /// writes. If they fall silent during the restore, it waits, or ends as [`ClusterError::Unknown`].
+    /// The log may be replaced then. Otherwise as [`Self::restore`].
     ///
     /// # Cancel safety
     /// Not safe to cancel: the restore may go on. Look at the health before you repeat the call.
@@ -206,15 +208,32 @@ impl Cluster {
                 .ask(move |driver| driver.keeper().highest_index(former))
                 .await?;
             restore.used = restore.used.max(Some(used));
-            let client = self.restore_log(restore).await?;
+            let mut before = catalog;
+            let client = tokio::select! {
+                biased;
+                never = self.follow_moves(former, &mut before) => match never {},
+                client = self.restore_log(restore) => client?,
+            };
             // After a timeout, callers might try again, and discard the writes to the new log.
-            self.until_drops_hold(Some(former))
+            self.until_drops_hold(Some((former, before)))
                 .await
                 .map_err(|_| ClusterError::Unknown)?;
             #[cfg(feature = "archive")]
             self.until_end_is_archived(former, &log).await;
             Ok(client)
         })
+    }
+
+    /// Keeps the last catalog that has a log, because the log may move during its restore.
+    async fn follow_moves(&self, log: LogId, last: &mut Arc<Catalog>) -> Infallible {
+        let mut views = self.0.front.view.clone();
+        while views.changed().await.is_ok() {
+            let catalog = self.catalog();
+            if catalog.serial > last.serial && catalog.logs.contains_key(&log) {
+                *last = catalog;
+            }
+        }
+        std::future::pending().await
     }
 
     async fn check_replaceable(&self, catalog: &Catalog, log: &Log) -> Result<(), String> {
