@@ -98,10 +98,9 @@ fn a_restore_is_unknown_if_a_majority_of_the_former_log_pauses_just_before_its_e
         let place = Rc::clone(&outcome);
         world.on(4, async move |cluster| {
             cluster.backup("a", Linearizable, &path).await?;
-            let restorer = cluster.clone();
             spawn_local(async move {
                 let spec = LogSpec::default().hosts([1, 2, 4].map(NodeId));
-                let restored = restorer.restore_replacing::<Queue>("a", spec, path).await;
+                let restored = cluster.restore_replacing::<Queue>("a", spec, path).await;
                 place.replace(Some(restored.map(drop)));
             });
             Ok(())
