@@ -80,6 +80,15 @@ impl Kept {
             && copy.and_then(|it| it.log.as_ref()?.history).is_none()
     }
 
+    /// Returns `true` while a task stops it. It looks open until that is done.
+    const fn is_stopping(&self) -> bool {
+        self.is_busy
+            && matches!(
+                self.last_task,
+                Some((_, Task::Close | Task::Remove | Task::SetAside))
+            )
+    }
+
     /// Returns `true` if it had this task so recently that it would fail again.
     pub(super) fn has_just_tried(&self, now: Instant, task: &Task) -> bool {
         let pause = match task {
@@ -227,6 +236,11 @@ impl Keeper {
         }
 
         let kept = self.copies.entry(id).or_default();
+        if kept.is_stopping() {
+            // The log has come back to this host. Clients would take the copy's end for the log's.
+            self.is_busy = true;
+            return;
+        }
         let is_unrecorded = log.history == Some(Log::UNRECORDED);
         kept.is_of_history = state.history.is_some_and(|it| log.has_history(it));
         kept.serves = kept.is_of_history && !log.is_restoring && self.is_informed;

@@ -25,6 +25,8 @@ struct Bench {
     report: Option<Report>,
     /// `true` if reads of the catalog succeed.
     has_quorum: bool,
+    /// `false` if the tasks of the copy go on until the test ends them.
+    ends_tasks: bool,
     orders: Vec<Order>,
     millis: u64,
 }
@@ -110,6 +112,7 @@ impl Bench {
             local,
             report: None,
             has_quorum: true,
+            ends_tasks: true,
             orders: Vec::new(),
             millis: 0,
         }
@@ -145,7 +148,9 @@ impl Bench {
                     }
                     Action::Copy(COPY, task) => {
                         tasks.push(task);
-                        self.keeper.on_done(COPY);
+                        if self.ends_tasks {
+                            self.keeper.on_done(COPY);
+                        }
                     }
                     _ => {}
                 }
@@ -172,6 +177,33 @@ fn a_copy_of_another_history_is_set_aside_once_a_quorum_confirms_the_catalog() {
     let in_memory = |log: &mut Log| log.policy.durability = Durability::Memory;
     let mut bench = Bench::new(Some(running(8, &[1], 0)), in_memory);
     assert_eq!(bench.run(1), [Task::Remove]);
+}
+
+#[test]
+fn a_copy_whose_log_comes_back_while_it_stops_serves_only_once_it_is_open_again() {
+    let place = |bench: &mut Bench, hosts: &[u64]| {
+        let catalog = Arc::make_mut(bench.local.catalog.as_mut().expect("it exists"));
+        catalog.serial += 1;
+        let log = Arc::make_mut(catalog.logs.get_mut(&COPY.log).expect("it exists"));
+        log.hosts = hosts.iter().copied().map(NodeId).collect();
+    };
+    let open = running(HISTORY, &[1, 2], 0);
+    let mut bench = Bench::new(Some(open.clone()), |_| {});
+    bench.ends_tasks = false;
+    place(&mut bench, &[2]);
+    assert_eq!(bench.run(3), [Task::Close]);
+
+    place(&mut bench, &[1, 2]);
+    bench.run(1);
+    assert!(!bench.keeper.serves(COPY));
+
+    bench.ends_tasks = true;
+    bench.keeper.on_done(COPY);
+    bench.local.copies.insert(COPY, stored());
+    assert!(matches!(bench.run(1)[..], [Task::Open(_)]));
+    bench.local.copies.insert(COPY, open);
+    bench.run(1);
+    assert!(bench.keeper.serves(COPY));
 }
 
 #[test]
