@@ -4,7 +4,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use quorate_core::{Restored, SnapshotMeta};
+use quorate_core::{Position, Restored, SnapshotMeta};
 use quorate_journal::DiskFile;
 
 use super::Offline;
@@ -26,6 +26,8 @@ use crate::runtime::system::random;
 use crate::runtime::tasks::{boxed, spawn_blocking};
 
 const WAY_OUT: &str = "use the program that wrote the log, or `Archive::accept_other_results`";
+/// Number of the last pieces whose digests are compared. A digest may take as long as a snapshot.
+const COMPARED_PIECES: usize = 3;
 
 type State = Restored<AnyMachine>;
 
@@ -77,7 +79,7 @@ impl Replay<'_> {
             .iter()
             .map(|piece| self.history.request(self.batch.archive, *piece));
         let mut fetched = ReadAhead::new(self.batch.read_ahead_bytes(), requests);
-        for (number, object) in (1..).zip(pieces) {
+        for (object, is_compared) in pieces.iter().zip(compared_pieces(pieces)) {
             let piece = fetched.next().await.map_err(Failure::at(*object))?;
             self.batch
                 .on_object(&self.history.listed.description.name, object.bytes as usize);
@@ -87,11 +89,7 @@ impl Replay<'_> {
                 unconfirmed = unconfirmed.or(piece.head.build.take());
             }
             last = piece.last_behind(last);
-            // A digest may take as long as a snapshot, so only the last ones are compared.
-            let digest = piece
-                .head
-                .digest
-                .filter(|_| !is_cut && number + 2 >= pieces.len());
+            let digest = piece.head.digest.filter(|_| is_compared && !is_cut);
             let applied = spawn_blocking(move || state.followed_by(piece.entries.runs.into_iter()));
             let applied = applied.await.map_err(ArchiveError::from)?;
             let applied = applied.map_err(|halted| ArchiveError::State(halted.to_string()))?;
@@ -202,6 +200,24 @@ impl Replay<'_> {
     }
 }
 
+/// Returns for each piece whether its digest is compared with the state behind it.
+///
+/// A piece may end within an earlier one, if the upload of a former leader has arrived late. Its
+/// digest is that of a state which the replay has passed.
+fn compared_pieces(pieces: &[Object]) -> Vec<bool> {
+    let mut end = Position::ZERO;
+    let reaches_end = |piece: &Object| {
+        end = end.max(piece.last.position);
+        piece.last.position == end
+    };
+    let mut compared: Vec<_> = pieces.iter().map(reaches_end).collect();
+    let from_the_last = compared.iter_mut().rev().filter(|it| **it);
+    for earlier in from_the_last.skip(COMPARED_PIECES) {
+        *earlier = false;
+    }
+    compared
+}
+
 /// The snapshot in a base. All is checked before a machine sees any of it.
 struct Download {
     first: Bytes,
@@ -251,4 +267,24 @@ impl Drop for Download {
             let _ = files::remove(&self.path);
         }
     }
+}
+
+#[test]
+fn only_the_last_pieces_that_end_at_the_replayed_state_are_compared() {
+    let compared = |ranges: &[(u64, u64)]| {
+        let piece = |(first, last): &(u64, u64)| {
+            let name = format!("000000000000000_{last}_piece-{first}-0_1-0-7");
+            Object::parse(&name, 0).expect("a valid name")
+        };
+        compared_pieces(&ranges.iter().map(piece).collect::<Vec<_>>())
+    };
+    assert_eq!(
+        compared(&[(1, 2), (3, 4), (5, 6), (7, 8)]),
+        [false, true, true, true]
+    );
+    assert_eq!(
+        compared(&[(1, 2), (1, 9), (3, 4), (5, 6), (7, 8)]),
+        [true, true, false, false, false]
+    );
+    assert_eq!(compared(&[(1, 9), (3, 4), (5, 9)]), [true, false, true]);
 }
