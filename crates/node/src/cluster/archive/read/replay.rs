@@ -271,13 +271,12 @@ impl Drop for Download {
 
 #[test]
 fn only_the_last_pieces_that_end_at_the_replayed_state_are_compared() {
-    let compared = |ranges: &[(u64, u64)]| {
-        let piece = |(first, last): &(u64, u64)| {
-            let name = format!("000000000000000_{last}_piece-{first}-0_1-0-7");
-            Object::parse(&name, 0).expect("a valid name")
-        };
-        compared_pieces(&ranges.iter().map(piece).collect::<Vec<_>>())
-    };
+    use crate::archive::format::name::{Content, Series};
+
+    let at = |index| Point::new(Position(index), quorate_core::Timestamp::ZERO);
+    let piece = |&(first, last): &_| Series::default().object(at(last), Content::Piece(at(first)));
+    let compared =
+        |ranges: &[(u64, u64)]| compared_pieces(&ranges.iter().map(piece).collect::<Vec<_>>());
     assert_eq!(
         compared(&[(1, 2), (3, 4), (5, 6), (7, 8)]),
         [false, true, true, true]
