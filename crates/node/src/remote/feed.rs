@@ -170,6 +170,10 @@ pub(crate) struct Page {
     next: Position,
     /// As [`AppliedCommands::times`] returns them. Empty if an older program has sent the page.
     times: Vec<(Position, Timestamp)>,
+    /// Number of the `times` that the feed has passed.
+    passed: usize,
+    /// Latest time that it has passed, also on earlier pages.
+    latest: Timestamp,
 }
 
 impl Page {
@@ -182,6 +186,8 @@ impl Page {
             commands: commands.into(),
             next: next.max(Position(1)),
             times,
+            passed: 0,
+            latest: Timestamp::ZERO,
         }
     }
 
@@ -201,6 +207,27 @@ impl Page {
         let last = self.times[..earlier].last();
         last.map_or(Timestamp::ZERO, |(_, time)| *time)
     }
+
+    /// Moves on to `position`, and returns the log time with which the entry before it was applied.
+    ///
+    /// Multi-Paxos may recover an entry behind one with a later time, and log time never goes back.
+    fn advance_to(&mut self, position: Position) -> Timestamp {
+        let ahead = self.times[self.passed..].iter();
+        for (_, time) in ahead.take_while(|(first, _)| *first < position) {
+            self.latest = self.latest.max(*time);
+            self.passed += 1;
+        }
+        self.latest
+    }
+
+    /// Replaces this page with the one that follows it.
+    fn turn_to(&mut self, mut next: Self) {
+        // The time of an earlier page says nothing about one without times.
+        if !next.times.is_empty() {
+            next.latest = self.advance_to(self.next);
+        }
+        *self = next;
+    }
 }
 
 /// An applied command.
@@ -213,6 +240,9 @@ pub struct FeedEntry<C> {
     pub command: C,
     /// Log time with which it was applied. To apply it to a backup, first call
     /// [`advance`](StateMachine::advance) with this time. `None` from a member that tells no times.
+    ///
+    /// A feed that begins among entries which a new leader of Multi-Paxos has recovered may give
+    /// those the earlier times at which they were proposed.
     pub time: Option<Timestamp>,
 }
 
@@ -300,7 +330,7 @@ impl<S: StateMachine> Feed<S> {
     ) -> Poll<Result<FeedEntry<Bytes>, FeedError>> {
         loop {
             if let Some((position, command)) = self.page.commands.pop_front() {
-                let time = Some(self.page.time_before(position.next()))
+                let time = Some(self.page.advance_to(position.next()))
                     .filter(|time| *time != Timestamp::ZERO);
                 return Poll::Ready(Ok(FeedEntry {
                     position,
@@ -330,7 +360,7 @@ impl<S: StateMachine> Feed<S> {
         } else if read != Timestamp::ZERO && read != found {
             return Err(FeedError::Lost(from));
         }
-        self.page = page;
+        self.page.turn_to(page);
         Ok(())
     }
 
@@ -495,4 +525,24 @@ impl<S: StateMachine> fmt::Debug for Feed<S> {
         let position = self.position();
         f.debug_struct("Feed").field("position", &position).finish()
     }
+}
+
+#[test]
+fn the_time_of_a_feed_does_not_go_back_for_a_recovered_entry() {
+    let page = |next, times: &[(u64, u64)]| {
+        let times = times.iter().map(|it| (Position(it.0), Timestamp(it.1)));
+        Page::new(Vec::new(), Position(next), times.collect())
+    };
+    let mut feed = page(4, &[(0, 0), (1, 10), (2, 50), (3, 20)]);
+    let times = [2, 3, 4].map(|next| feed.advance_to(Position(next)).0);
+    assert_eq!(times, [10, 50, 50]);
+    // The check for lost entries still compares the entry's own time.
+    assert_eq!(feed.time_before(Position(4)), Timestamp(20));
+
+    feed.turn_to(page(6, &[(0, 20), (4, 30), (5, 60)]));
+    let times = [5, 6].map(|next| feed.advance_to(Position(next)).0);
+    assert_eq!(times, [50, 60]);
+
+    feed.turn_to(page(7, &[]));
+    assert_eq!(feed.advance_to(Position(7)), Timestamp::ZERO);
 }
