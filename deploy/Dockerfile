@@ -1,6 +1,6 @@
 # docker build -f deploy/Dockerfile -t quorate-kv .
 # docker run -p 127.0.0.1:17001:17001 -v quorate:/data quorate-kv
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 WORKDIR /source
 COPY . .
 RUN cargo build --release --locked -p quorate-kv

@@ -5,7 +5,7 @@
 #     xtask/cross.sh --probe   fails if a target is missing
 #
 # A target needs its standard library (`rustup target add`), or the source of that (`rustup component add rust-src`).
-# If CROSS_RUST names a directory, the oldest supported Rust in it is used instead. micromamba installs that if it is missing.
+# If CROSS_RUST names a directory, the Rust in it is used instead. If it is missing, micromamba installs the newest.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -15,12 +15,17 @@ prefix=${CROSS_RUST:-}
 if [ -n "$prefix" ]; then
     if [ ! -x "$prefix/bin/cargo" ]; then
         [ "${1:-}" != --probe ] || exec micromamba --version
-        version=$(sed -n 's/^rust-version = "\(.*\)"/\1.0/p' Cargo.toml)
         packages=(rust rust-src "rust-std-$(rustc --print host-tuple)" "rust-std-$windows" "rust-std-$wasm")
         # Its dependencies are a second C compiler.
-        micromamba create --yes --quiet --no-deps --prefix "$prefix" --channel conda-forge "${packages[@]/%/=$version}"
+        micromamba create --yes --quiet --no-deps --prefix "$prefix" --channel conda-forge "${packages[@]}"
     fi
     PATH=$prefix/bin:$PATH
+    # conda-forge gets a version of Rust some time after its release. An earlier one has these features as unstable.
+    required=$(sed -n 's/^rust-version = "1\.\(.*\)"/\1/p' Cargo.toml)
+    if [ "$(rustc --version | cut -d. -f2)" -lt "$required" ]; then
+        export RUSTC_BOOTSTRAP=1
+        export RUSTFLAGS="-Zcrate-attr=feature(result_option_map_or_default,uint_bit_width) -Aunused_features -Aduplicate_features"
+    fi
 fi
 
 is_installed() { [ -d "$(rustc --print target-libdir --target "$1")" ]; }
@@ -44,8 +49,8 @@ check() {
             flags+=(--config "target.$target.$library.rustc-link-lib=[]")
         done
     done
-    said=$(cargo check --quiet --locked --target-dir target/cross "${flags[@]}" "$@" 2>&1) || { echo "$said"; exit 1; }
-    # Each version of Rust has warnings of its own, so they fail only where the version is fixed.
+    said=$(cargo check --quiet --locked --ignore-rust-version --target-dir target/cross "${flags[@]}" "$@" 2>&1) || { echo "$said"; exit 1; }
+    # Each version of Rust has warnings of its own, so they fail only with the Rust that CI installs.
     [ -z "$said" ] || { echo "$said"; [ -z "$prefix" ]; }
     echo "ok after $SECONDS s: $targets"
 }

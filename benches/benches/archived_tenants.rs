@@ -28,7 +28,7 @@ type Listing<T> = BoxStream<'static, os::Result<T>>;
 const INTERVAL: Duration = Duration::from_secs(10);
 const INTERVALS: u32 = 6;
 const DELAY: Duration = Duration::from_millis(30);
-const MONTH: Duration = Duration::from_secs(30 * 24 * 3600);
+const MONTH: Duration = Duration::from_hours(30 * 24);
 
 /// A number that depends on all commands and their order.
 #[derive(Clone, Default, Serialize, Deserialize)]

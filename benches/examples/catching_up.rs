@@ -37,7 +37,7 @@ const COMMAND_BYTES: u64 = 32 << 10;
 const WRITERS: u64 = 16;
 /// Lag up to which the copy counts as live here. A `Cluster` allows five times as much.
 const LAG_MAX: Duration = Duration::from_secs(1);
-const GIVE_UP: Duration = Duration::from_secs(900);
+const GIVE_UP: Duration = Duration::from_mins(15);
 const LATE: NodeId = NodeId(3);
 
 type Failure = Box<dyn Error>;

@@ -20,3 +20,13 @@ pub mod rounds;
 pub mod workloads;
 
 pub use quorate_load::{comparison, pauses, raw};
+
+// Only benchmarks use these, but a dev-dependency cannot be optional.
+#[cfg(feature = "kv")]
+use quorate_kv as _;
+#[cfg(feature = "sqlite")]
+use quorate_sqlite as _;
+#[cfg(feature = "archive")]
+use {async_trait as _, futures_util as _};
+#[cfg(feature = "counts")]
+use {gungraun as _, stats_alloc as _};

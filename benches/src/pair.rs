@@ -154,7 +154,7 @@ async fn bind(node: NodeId, tally: Arc<Tally>) -> Transport {
 }
 
 async fn echoes(far: &Transport, tally: &Tally, frame: &Frame) {
-    for round in 1.. {
+    for round in 1..u64::MAX {
         tally.reached(round).await;
         far.send(NEAR, frame.clone()).expect("there is room");
     }

@@ -180,7 +180,7 @@ pub(crate) fn check_rust_versions(workspace: &Workspace) -> Result<Vec<String>> 
     Ok(late.collect())
 }
 
-/// Returns 88 for a text that begins with `1.88`.
+/// Returns 100 for a text that begins with `1.100`.
 fn minor_of_rust_1(text: &str) -> Option<u32> {
     let mut digits = text
         .strip_prefix("1.")?

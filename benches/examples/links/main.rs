@@ -139,7 +139,7 @@ async fn switch() -> bool {
     let dir = directory();
     let cluster = start(ReplicationMode::Push, 0, &dir).await;
     let turn = async {
-        for turn in 0.. {
+        for turn in 0..usize::MAX {
             let modes = ReplicationMode::ALL.into_iter().cycle().skip(turn);
             for (member, mode) in cluster.members().iter().zip(modes) {
                 // If the queue is full, this change is skipped.

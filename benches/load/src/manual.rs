@@ -73,7 +73,7 @@ pub fn side_by_side(settings: &[&Setting], own: &[&str], peers: &[&str]) -> Tabl
             (false, false) => format!("{}: {}", setting.name, setting.unit.name()),
         }];
         let row = |name| variant(setting, name);
-        cells.extend(names().map(|name| row(name).map(figure).unwrap_or_default()));
+        cells.extend(names().map(|name| row(name).map_or_default(figure)));
         let against = |peer| Some(ratio(setting, row(own[0])?, row(peer)?));
         cells.extend(peers.iter().map(|peer| against(peer).unwrap_or_default()));
         table.row(cells);

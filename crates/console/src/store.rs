@@ -201,7 +201,7 @@ impl Borrowed {
     }
 
     fn listing(&self, folder: Option<&Path>, offset: Option<&Path>) -> Listing<ObjectMeta> {
-        let folder = folder.map(Path::to_string).unwrap_or_default();
+        let folder = folder.map_or_default(Path::to_string);
         let request = Request::List(folder.clone(), offset.map(Path::to_string));
         let this = self.clone();
         let listed = async move {
@@ -277,7 +277,7 @@ impl ObjectStore for Borrowed {
     }
 
     async fn list_with_delimiter(&self, folder: Option<&Path>) -> os::Result<os::ListResult> {
-        let folder = folder.map(Path::to_string).unwrap_or_default();
+        let folder = folder.map_or_default(Path::to_string);
         let request = Request::Children(folder.clone());
         let Reply::Listed(objects, folders) = self.ask(&folder, request).await? else {
             return Err(unsupported());

@@ -39,7 +39,7 @@ pub enum SessionCall {
 
 impl SessionCall {
     /// Longest time to live of a session. Longer ones are reduced to this.
-    pub const TTL_MAX: Duration = Duration::from_secs(604_800);
+    pub const TTL_MAX: Duration = Duration::from_hours(7 * 24);
     /// Largest header in bytes: a tag and three numbers of up to ten bytes.
     pub(crate) const HEAD_MAX: usize = 31;
 

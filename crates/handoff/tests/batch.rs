@@ -204,6 +204,7 @@ fn a_dropped_consumer_drops_the_items_and_refuses_more() {
 /// Task that owns a sender, which is dropped with the task's last waker.
 struct Owner(#[expect(dead_code, reason = "held for its drop")] BatchSender<u8>);
 
+#[expect(clippy::manual_noop_waker, reason = "its drop is what counts")]
 impl Wake for Owner {
     fn wake(self: Arc<Self>) {}
 }

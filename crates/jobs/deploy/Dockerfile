@@ -1,7 +1,7 @@
 # docker build -f crates/jobs/deploy/Dockerfile -t jobq .
 # docker run --name jobq -p 127.0.0.1:8000:8000 -v jobq:/var/lib/jobq jobq
 # docker exec -it jobq jobq status
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 WORKDIR /source
 COPY . .
 RUN cargo build --release --locked -p quorate-jobs --bin jobq --features s3

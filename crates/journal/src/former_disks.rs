@@ -81,7 +81,7 @@ impl<D: Disk> FormerDisks<D> {
 }
 
 pub(crate) fn decode(fields: &[u8]) -> Vec<Incarnation> {
-    let ids = fields.chunks_exact(8);
+    let ids = fields.as_chunks::<8>().0.iter();
     ids.map(|id| Incarnation(Reader(id).u64())).collect()
 }
 

@@ -86,7 +86,7 @@ impl<D: Disk> Records<D> {
             let file = self.disk.open(&name).at("open", &name)?;
             // Reuses the buffer, unless a clone of this iterator still reads it.
             let last = last.and_then(|current| std::sync::Arc::into_inner(current.image));
-            let buffer = last.map(|image| image.bytes).unwrap_or_default();
+            let buffer = last.map_or_default(|image| image.bytes);
             let image = Image::read::<D>(&file, &self.owner, segment.generation, buffer)?;
             self.current = Some(Current {
                 generation: segment.generation,

@@ -246,7 +246,7 @@ fn read<S: StateMachine>(
     }
     let newest_entry = log.held(status.last, u64::MAX);
     // The epoch that a member has only heard of says nothing about its entries.
-    let stored = found.newest.map(|newest| newest.epoch).unwrap_or_default();
+    let stored = found.newest.map_or_default(|newest| newest.epoch);
     let (epoch, time) = newest_entry.map_or((stored, Timestamp::ZERO), |(epoch, batch)| {
         (epoch, batch.label().time)
     });

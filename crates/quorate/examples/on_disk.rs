@@ -11,7 +11,7 @@ use bytes::Bytes;
 use quorate::{ApplyContext, Client, Cluster, ClusterConfig, ClusterMachine, DiskMachine};
 use quorate::{EncodingError, LogContext, LogSpec, MalformedSnapshot, NodeId, QueryView};
 use quorate::{SnapshotSource, StateMachine, decode_command, encode_command};
-use redb::{Database, Durability, ReadOnlyTable, ReadableTable, TableDefinition};
+use redb::{Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition};
 
 const BALANCES: TableDefinition<&str, u64> = TableDefinition::new("balances");
 const DIGEST: TableDefinition<(), u64> = TableDefinition::new("digest");
@@ -42,7 +42,7 @@ impl Accounts {
             durability = Durability::Immediate;
         }
         let mut changes = self.database.begin_write()?;
-        changes.set_durability(durability);
+        changes.set_durability(durability)?;
         let mut balances = changes.open_table(BALANCES)?;
         let mut stored = changes.open_table(DIGEST)?;
         self.digest = stored.get(())?.map_or(0, |digest| digest.value());
@@ -87,7 +87,7 @@ impl StateMachine for Accounts {
     fn snapshot(&self) -> Rows {
         Rows(
             self.balances()
-                .and_then(|balances| Ok(balances.range::<&str>(..)?)),
+                .and_then(|balances| Ok(balances.range_owned(..)?)),
         )
     }
 
@@ -154,14 +154,14 @@ impl ClusterMachine for Accounts {
 }
 
 fn balance_of(balances: Balances, account: &str) -> Result<u64, String> {
-    let found = balances.and_then(|balances| Ok(balances.get(account)?));
+    let found = balances.and_then(|balances| Ok(balances.get_owned(account)?));
     Ok(found
         .map_err(|error| error.to_string())?
         .map_or(0, |balance| balance.value()))
 }
 
 /// A snapshot: rows of the database, which are read when they are needed.
-pub struct Rows(Result<redb::Range<'static, &'static str, u64>, redb::Error>);
+pub struct Rows(Result<redb::OwnedRange<&'static str, u64>, redb::Error>);
 
 impl SnapshotSource for Rows {
     fn prepare(&mut self) -> Result<(), EncodingError> {

@@ -109,7 +109,7 @@ fn commit(source: &Path) -> String {
     let git = |line: &str| {
         let mut command = Command::new("git");
         let output = command.args(line.split(' ')).current_dir(source).output();
-        let printed = output.map(|output| output.stdout).unwrap_or_default();
+        let printed = output.map_or_default(|output| output.stdout);
         String::from_utf8_lossy(&printed).trim().to_owned()
     };
     let has_changes = !git("status --porcelain -- . :!*.md").is_empty();

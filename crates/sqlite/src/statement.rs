@@ -273,7 +273,7 @@ impl Command {
                 Stack::of(script)
             }
             Self::Since(_, Work::Migration { script, .. }) => {
-                script.as_deref().map(Stack::of).unwrap_or_default()
+                script.as_deref().map_or_default(Stack::of)
             }
             Self::Since(_, Work::Vacuum) => Stack::default(),
         }

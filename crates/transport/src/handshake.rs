@@ -94,8 +94,8 @@ impl Hello {
             self.life.get(),
             self.dial,
         ];
-        for (slot, number) in bytes[12..60].chunks_exact_mut(8).zip(numbers) {
-            slot.copy_from_slice(&number.to_le_bytes());
+        for (slot, number) in bytes[12..60].as_chunks_mut().0.iter_mut().zip(numbers) {
+            *slot = number.to_le_bytes();
         }
         bytes[60..62].copy_from_slice(&self.address.to_le_bytes());
         let checksum = crc32c::crc32c(&bytes[..64]);

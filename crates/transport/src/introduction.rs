@@ -66,9 +66,8 @@ impl Introduction {
             return Err(HandshakeError::Checksum);
         }
         let count = usize::from(u16::from_le_bytes([bytes[4], bytes[5]]));
-        let mut ids = bytes[2 + FIXED..]
-            .chunks_exact(8)
-            .map(|id| u64::from_le_bytes(id.try_into().expect("eight bytes")));
+        let (ids, _) = bytes[2 + FIXED..].as_chunks();
+        let mut ids = ids.iter().copied().map(u64::from_le_bytes);
         let founders: Vec<_> = ids.by_ref().take(count).map(NodeId).collect();
         if founders.len() < count {
             return Err(HandshakeError::NotQuorate);

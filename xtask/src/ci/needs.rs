@@ -11,18 +11,11 @@ pub(crate) struct Need {
     pub(crate) name: &'static str,
     /// A command line that succeeds if the program works.
     probe: &'static str,
-    /// Beginnings of the probe's output in versions that are too old.
-    too_old: &'static [&'static str],
 }
 
 pub(crate) const RUSTC: Need = Need::new("rustc", "rustc --version");
 pub(crate) const RUSTFMT: Need = Need::new("rustfmt", "cargo fmt --version");
 pub(crate) const CLIPPY: Need = Need::new("clippy", "cargo clippy --version");
-// Before, cargo looked in the registry for the workspace's own packages.
-pub(crate) const PACKAGING: Need = Need {
-    too_old: &["cargo 1.88.", "cargo 1.89."],
-    ..Need::new("cargo 1.90 or later", "cargo --version")
-};
 pub(crate) const COMMIT: Need = Need::new("git and a clone", "git rev-parse HEAD");
 pub(crate) const RELEASES: Need = Need::new("a clone with its history", "git cat-file -e 3f5634f");
 pub(crate) const PROC: Need = Need::new("Linux", "ls /proc/self/stat");
@@ -30,7 +23,7 @@ pub(crate) const PATCH: Need = Need::new("patch", "patch --version");
 pub(crate) const PS: Need = Need::new("ps", "ps -A");
 // Debian's Python has the module `venv`, but makes no environment without `ensurepip`.
 pub(crate) const VENV: Need = Need::new("python3 with venv", "python3 -m ensurepip --version");
-pub(crate) const NODE: Need = Need::new("node", "node --version");
+pub(crate) const NODE: Need = Need::new("Node.js 26", "node --version");
 pub(crate) const NPM: Need = Need::new("npm", "npm --version");
 pub(crate) const CHROMIUM: Need = Need::new("chromium", "chromium --version");
 pub(crate) const REDIS_CLI: Need = Need::new("redis-cli", "redis-cli --version");
@@ -49,20 +42,15 @@ pub(crate) const TARGETS: Need = Need::new(
 
 impl Need {
     pub(crate) const fn new(name: &'static str, probe: &'static str) -> Self {
-        Self {
-            name,
-            probe,
-            too_old: &[],
-        }
+        Self { name, probe }
     }
 
-    /// Runs the probe and returns what it prints, or `None` if the program is missing or too old.
+    /// Runs the probe and returns what it prints, or `None` if the program is missing.
     pub(crate) fn probe(self) -> Option<String> {
         let mut words = self.probe.split(' ');
         let mut command = Command::new(words.next()?);
         let output = command.args(words).current_dir(root()).output().ok()?;
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-        let too_old = self.too_old.iter().any(|old| printed.starts_with(old));
-        (output.status.success() && !too_old).then_some(printed)
+        output.status.success().then_some(printed)
     }
 }

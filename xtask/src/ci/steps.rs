@@ -17,7 +17,7 @@ const PROGRAMS: &str = "programs";
 pub(super) const CHECKED_BUILD: &str = "checked-build";
 
 /// The version of clippy under which the code has no warning.
-const LINTED_WITH: &str = "clippy 0.1.95 ";
+const LINTED_WITH: &str = "clippy 0.1.100 ";
 
 /// Returns all steps in their order. `seed` is the first of the fresh seeds.
 pub(super) fn all(seed: u32) -> Result<Vec<Step>> {
@@ -108,9 +108,7 @@ fn processes() -> Result<Vec<Step>> {
         with_server("deployment", Script("deploy/check.sh"), "")
             .needs(DEPLOYMENT)
             .tier(Release),
-        Step::new("packages", Script("crates/quorate/tests/packages.sh"), "")
-            .needs(&[needs::PACKAGING])
-            .tier(Release),
+        Step::new("packages", Script("crates/quorate/tests/packages.sh"), "").tier(Release),
         Step::new("s3", Script("crates/dev/s3-test/run.sh"), "")
             .needs(&[needs::SEAWEED, needs::NAMESPACES])
             .tier(Release),

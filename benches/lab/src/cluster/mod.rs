@@ -380,7 +380,7 @@ impl Cluster {
     pub(crate) fn all_run(&mut self) -> Result<()> {
         for (&id, process) in &mut self.members {
             if process.state().is_none() {
-                let status = process.exit_status().map(describe).unwrap_or_default();
+                let status = process.exit_status().map_or_default(describe);
                 let log = self.layout.output(id).stderr;
                 bail!(
                     "member {id} ended unexpectedly: {status}; see {}",

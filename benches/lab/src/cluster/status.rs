@@ -140,8 +140,10 @@ pub(crate) fn pairs(answer: &Answer) -> Vec<(String, String)> {
     let Answer::Array(items) = answer else {
         return Vec::new();
     };
-    let pairs = items.chunks_exact(2);
-    pairs.map(|pair| (text(&pair[0]), text(&pair[1]))).collect()
+    let pairs = items.as_chunks().0.iter();
+    pairs
+        .map(|[name, value]| (text(name), text(value)))
+        .collect()
 }
 
 /// Returns an answer as people read it.

@@ -150,9 +150,7 @@ impl Playing {
         let mut playing = Self {
             logs: logs.ok_or("a protocol has found no leader")?,
             now: Duration::ZERO,
-            script: fails_at
-                .map(|at| script(&condition, at))
-                .unwrap_or_default(),
+            script: fails_at.map_or_default(|at| script(&condition, at)),
             done: Vec::new(),
         };
         // Without a failure, the warm-up passes at once, so that the first frame has figures.

@@ -306,7 +306,7 @@ impl Keeper {
     #[doc(hidden)]
     pub fn address_for_calls(&self, host: NodeId) -> Option<&str> {
         let takes_calls = self.catalog.is_upgraded || self.heard.is_current(host);
-        Some(self.record_of(host)?.address.as_str()).filter(|_| takes_calls)
+        takes_calls.then_some(self.record_of(host)?.address.as_str())
     }
 
     fn record_of(&self, host: NodeId) -> Option<&HostRecord> {

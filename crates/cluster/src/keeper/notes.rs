@@ -62,7 +62,7 @@ impl Noted {
         let state = copy.and_then(|copy| copy.log.as_ref());
         let is_open = copy.is_some_and(|copy| copy.is_open);
         let is_live = progress.applies && progress.pace == Pace::Live;
-        let mut troubles = state.map(Trouble::all_of).unwrap_or_default();
+        let mut troubles = state.map_or_default(Trouble::all_of);
         let unopened = copy
             .filter(|_| !is_open)
             .and_then(|copy| copy.halted.as_ref());
@@ -78,9 +78,7 @@ impl Noted {
         troubles.retain(|trouble| is_open && !trouble.is_step());
         troubles.splice(..0, self.halt.clone());
         self.notes.troubles = Troubles(troubles);
-        self.notes.usage = state
-            .map(|state| self.meter.usage(now, state, is_live))
-            .unwrap_or_default();
+        self.notes.usage = state.map_or_default(|state| self.meter.usage(now, state, is_live));
         let archive = state.and_then(|state| state.copy.archive.as_deref());
         self.notes.archive.0 = archive.map(|archive| Archived {
             position: archive.position,

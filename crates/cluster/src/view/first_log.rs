@@ -270,8 +270,7 @@ impl FirstLog {
         let state = self.report(host).map_or(State::Live, |report| report.state);
         let troubles = self
             .report(host)
-            .map(|report| report.troubles.clone())
-            .unwrap_or_default();
+            .map_or_default(|report| report.troubles.clone());
         let lead = self.leader().and_then(|leader| self.report(leader));
         let missed_by = self.leader().filter(|leader| !self.hears(*leader, host));
         let is_behind = lead.is_some_and(|lead| lead.behind.contains(&host));

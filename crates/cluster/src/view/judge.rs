@@ -139,16 +139,12 @@ impl View<'_> {
             address: host.record.address.clone(),
             client_address: host.record.client_address.clone(),
             release: details.and_then(|details| details.release.clone()),
-            versions: details
-                .map(|details| details.versions.clone())
-                .unwrap_or_default(),
+            versions: details.map_or_default(|details| details.versions.clone()),
             zone: host.record.zone.clone(),
             state: host.state,
             is_heard: report.is_some(),
             is_stopping: report.is_some_and(Report::is_stopping),
-            hears: report
-                .map(|report| report.hears.clone())
-                .unwrap_or_default(),
+            hears: report.map_or_default(|report| report.hears.clone()),
             copies: own.count() + usize::from(!self.has_keepers),
         }
     }

@@ -64,9 +64,7 @@ impl LogHealth {
             policy: log.policy,
             readers: log.readers.clone(),
             copies,
-            moving_to: change
-                .map(|change| change.hosts.clone())
-                .unwrap_or_default(),
+            moving_to: change.map_or_default(|change| change.hosts.clone()),
             percent: change.map_or(0, |change| percent(&change.state)),
             voters,
             shared_fault: view.heard.shared_fault(copy, log),

@@ -86,8 +86,7 @@ impl View<'_> {
             standing,
             why: trouble
                 .clone()
-                .map(|trouble| Cause::Copy(host, trouble).what())
-                .unwrap_or_default(),
+                .map_or_default(|trouble| Cause::Copy(host, trouble).what()),
             trouble,
             stores: report.is_some_and(CopyReport::stores),
             serves: report.is_some_and(CopyReport::serves),

@@ -50,7 +50,7 @@ pub(crate) async fn serve(machines: &Machines, cluster: &Cluster, listener: List
         underway: Mutex::default(),
     });
     let accept = async {
-        for number in 0.. {
+        for number in 0..u64::MAX {
             match listener.accept().await {
                 // In a task of its own, so that an order goes on whatever happens to the console.
                 Ok(link) => drop(tokio::spawn(answer(Arc::clone(&host), number, link))),

@@ -63,7 +63,7 @@ impl Session {
                 .await?
                 .into_iter()
                 .rfind(|log| log.name == name);
-            let spec = archived.map(|log| log.spec).unwrap_or_default();
+            let spec = archived.map_or_default(|log| log.spec);
             restore = restore.spec(order.goals.apply_to(spec));
         }
         let what = format!("restore log {name:?} to {moment}");

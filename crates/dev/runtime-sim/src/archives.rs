@@ -41,7 +41,7 @@ impl Archives {
         let store = FaultyStore::new(dice.below(u64::MAX));
         let mut for_uploads = Archive::new(Arc::new(store.clone()));
         store.faults().refuses_deletes = dice.below(8) == 0;
-        let mut window = Duration::from_secs(7 * 24 * 3600);
+        let mut window = Duration::from_hours(7 * 24);
         // The other runs have the settings that users get.
         if dice.below(4) > 0 {
             window = Duration::from_secs(4 << dice.below(5));

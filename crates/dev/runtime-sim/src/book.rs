@@ -70,7 +70,7 @@ impl Book {
     pub(crate) fn latest_since(&self, age: Duration) -> Item {
         let seen = self.seen.borrow();
         let found = seen.values().rfind(|(_, time)| *time + age <= elapsed());
-        found.map(|(item, _)| *item).unwrap_or_default()
+        found.map_or_default(|(item, _)| *item)
     }
 
     pub(crate) fn see(&self, item: Item, how: &str) {

@@ -182,11 +182,7 @@ impl Operator {
         );
         // An order whose outcome is unknown could still take the name after a drop.
         if refusal?.may_have_applied() {
-            let base = Base::Items(
-                read(&self.backup)
-                    .map(|list| list.items)
-                    .unwrap_or_default(),
-            );
+            let base = Base::Items(read(&self.backup).map_or_default(|list| list.items));
             tenant.expected.borrow_mut().push(Expected::Log(None, base));
         }
         Some(())

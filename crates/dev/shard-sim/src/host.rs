@@ -363,9 +363,8 @@ impl Logs for Process {
             replica.agreed = replica.applied.order();
         }
         let (epoch, position) = replica.agreed;
-        Ok(Some(position)
-            .filter(|_| epoch == replica.applied.epoch)
-            .unwrap_or_default())
+        let agreed = (epoch == replica.applied.epoch).then_some(position);
+        Ok(agreed.unwrap_or_default())
     }
 
     fn state(&self, log: ShardId) -> Option<LogState> {

@@ -58,8 +58,7 @@ impl fmt::Display for Need {
 /// Returns the health of a shard. That of the first log is the catalog's.
 fn health_of(health: &Health, id: ShardId) -> Option<&LogHealth> {
     let found = health.logs.binary_search_by_key(&id.into(), |it| it.id);
-    (found.ok().map(|at| &health.logs[at]))
-        .or(Some(&health.catalog).filter(|_| id == ShardId::FIRST))
+    (found.ok().map(|at| &health.logs[at])).or((id == ShardId::FIRST).then_some(&health.catalog))
 }
 
 /// Returns the split that the hosts of a shard have chosen, once they have measured these slots.

@@ -90,9 +90,7 @@ pub(super) async fn keep_limit(
     split_bytes: u64,
     router: &Router<Backing>,
 ) -> Infallible {
-    let Some(limit) = limit else {
-        return pending().await;
-    };
+    let Some(limit) = limit else { pending().await };
     let gauge = Mutex::new(Gauge {
         limit,
         split_bytes,
@@ -137,7 +135,7 @@ async fn measure(gauge: &Mutex<Gauge>, router: &Router<Backing>) -> Infallible {
                 .split_room
                 .store(split_room, Ordering::Relaxed);
             let known = router.keeping.catalog();
-            let splits = known.as_ref().map(relieving_splits).unwrap_or_default();
+            let splits = known.as_ref().map_or_default(relieving_splits);
             lock(gauge).has_split |= !splits.is_empty();
             each_log(router, |id, node| {
                 node.set_memory_room(if splits.contains(&id) {

@@ -182,7 +182,7 @@ impl Server {
     /// writes were surely not applied.
     pub fn with_answer_time(self, time: Duration) -> Self {
         // `Duration::MAX` would overflow the clock.
-        let years = Duration::from_secs(30 * 365 * 24 * 3600);
+        let years = Duration::from_hours(30 * 365 * 24);
         Self {
             answer_max: time.min(years),
             ..self

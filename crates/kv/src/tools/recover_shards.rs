@@ -55,7 +55,7 @@ pub(super) fn gather(
         let config = SwitchableConfig::for_reading(policy, &shard.hosts);
         let mut found = copies(&hosts, *id, &name_of(id), &config);
         sort(&mut found).map_err(|end| End::new(end.code, format!("shard {id}: {}", end.why)))?;
-        let first = Some(first).filter(|_| *id == ShardId::FIRST);
+        let first = (*id == ShardId::FIRST).then_some(first);
         let Some(best) = first.or(found.first()) else {
             say!("shard {id}: none of these directories has it");
             continue;

@@ -279,7 +279,7 @@ impl Front {
                 {
                     return None;
                 }
-                (last, Some(id).filter(|_| birth == Some(target.birth)))
+                (last, (birth == Some(target.birth)).then_some(id))
             }
         };
         self.locate(&catalog, id)

@@ -191,7 +191,7 @@ impl Host {
             let (root, supervision) = (Root::open(&config).await?, log.supervision);
             let (config, program) = log.apply(config.node);
             let opened = life::open(root.first_log(config, None, supervision), program).await;
-            opened.map_err(|failed| failed.error)
+            opened.map_err(|failed| *failed.error)
         };
         // Boxed, because the future is large and would enlarge every future around it.
         Box::pin(start.instrument(span)).await

@@ -333,7 +333,7 @@ impl State {
                 if supervision == Supervision::Process && failure.unrepaired.is_some() {
                     HostError::Unrepaired(failure)
                 } else {
-                    error.into()
+                    (*error).into()
                 }
             })?;
             claim.set(Some(Arc::new(node.clone())));

@@ -31,7 +31,7 @@ const FAILED_GRACE: Duration = Duration::from_millis(500);
 
 /// Error of a start, or of the repair before it.
 pub(crate) struct NotStarted {
-    pub(crate) error: StartError,
+    pub(crate) error: Box<StartError>,
     /// The failure that has begun it.
     pub(crate) failure: LogFailure,
 }
@@ -166,7 +166,7 @@ impl<S: StateMachine> Supervisor<S> {
             }
             let again = tokio::select! {
                 again = Box::pin(self.start_again(next, failure, &last)) => {
-                    again.map_err(|failed| (stop_reason(failed.error), failed.failure))
+                    again.map_err(|failed| (stop_reason(*failed.error), failed.failure))
                 }
                 () = until_raised(&mut channels.stop), if supervision == Supervision::Process => {
                     // Nothing is lost: a start can be cut off anywhere, and a repair is repeated.
@@ -225,7 +225,12 @@ impl<S: StateMachine> Supervisor<S> {
             let keep = error.keep();
             match keep.filter(|keep| self.permits(*keep, &mut failure)) {
                 Some(keep) => self.repair(keep, failure).await?,
-                None => return Err(NotStarted { error, failure }),
+                None => {
+                    return Err(NotStarted {
+                        error: error.into(),
+                        failure,
+                    });
+                }
             }
         }
     }
@@ -255,7 +260,10 @@ impl<S: StateMachine> Supervisor<S> {
             }
             Err(error) => {
                 failure.unrepaired = Some(format!("Cannot repair: {error}"));
-                Err(NotStarted { error, failure })
+                Err(NotStarted {
+                    error: error.into(),
+                    failure,
+                })
             }
         }
     }

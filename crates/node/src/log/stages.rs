@@ -30,9 +30,7 @@ impl Histogram {
     pub(crate) fn record(&self, time: Duration) {
         let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         let above = nanos.saturating_sub(1) / FIRST.as_nanos() as u64;
-        let bucket = self
-            .buckets
-            .get((u64::BITS - above.leading_zeros()) as usize);
+        let bucket = self.buckets.get(above.bit_width() as usize);
         for (sum, more) in [(bucket.unwrap_or(&self.longer), 1), (&self.nanos, nanos)] {
             sum.store(
                 sum.load(Ordering::Relaxed).wrapping_add(more),

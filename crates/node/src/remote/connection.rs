@@ -86,7 +86,7 @@ impl Contact {
         let forget = |due| (due > self.after(Duration::ZERO)).then_some(u64::MAX);
         let _ = self
             .due
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, forget);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, forget);
     }
 
     fn is_overdue(&self) -> bool {

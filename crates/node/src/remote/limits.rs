@@ -48,7 +48,7 @@ impl Budget {
     /// Takes `bytes`, or returns `false` if fewer are free.
     pub(super) fn take(&self, bytes: u32) -> bool {
         let left = |free: u32| free.checked_sub(bytes);
-        self.0.fetch_update(Relaxed, Relaxed, left).is_ok()
+        self.0.try_update(Relaxed, Relaxed, left).is_ok()
     }
 
     pub(super) fn give_back(&self, bytes: u32) {

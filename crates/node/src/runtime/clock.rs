@@ -67,7 +67,7 @@ impl Clocks {
 /// Returns the end of a time limit that begins now. [`Duration::MAX`] would overflow the clock, so
 /// no limit is longer than 30 years, as with tokio's own timers.
 pub(crate) fn deadline_after(limit: Duration) -> TokioInstant {
-    const LONGEST: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
+    const LONGEST: Duration = Duration::from_hours(30 * 365 * 24);
     TokioInstant::now() + limit.min(LONGEST)
 }
 

@@ -221,7 +221,7 @@ impl LastCheck {
 
     pub(crate) fn result(&self) -> FileCheck {
         let mut all = self.0.iter().map(|one| lock(&one.result));
-        let mut result = all.next().map(|first| first.clone()).unwrap_or_default();
+        let mut result = all.next().map_or_default(|first| first.clone());
         for further in all {
             result.completed = result.completed.min(further.completed);
             result.damaged.extend_from_slice(&further.damaged);

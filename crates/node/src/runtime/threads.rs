@@ -56,11 +56,10 @@ pub(crate) fn start_journal(
 
 /// Returns `true` within a simulation, where no thread may be started.
 pub(crate) fn is_simulated() -> bool {
-    #[cfg(feature = "simulation")]
-    if Process::current().is_some() {
-        return true;
+    cfg_select! {
+        feature = "simulation" => Process::current().is_some(),
+        _ => false,
     }
-    false
 }
 
 /// Lets a [`Thread`] wait for `future`. Returns `None` once `limit` has passed.

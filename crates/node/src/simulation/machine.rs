@@ -21,7 +21,7 @@ use crate::runtime::headroom::STATE;
 use crate::runtime::simulated::{DiskSpeed, Process, Record, name};
 
 /// Wall time at the beginning, since 1970.
-const EPOCH: Duration = Duration::from_secs(1_800_000_000);
+const EPOCH: Duration = Duration::from_hours(500_000);
 /// Largest difference between two wall clocks.
 const SKEW: Duration = Duration::from_millis(200);
 /// Time between the failure of a program and its next start.

@@ -137,7 +137,7 @@ impl World<'_> {
             status: state.status,
             applied: state.applied,
             snapshot: state.snapshot,
-            digest: Some(state.digest).filter(|_| !running.engine.machine().is_damaged()),
+            digest: (!running.engine.machine().is_damaged()).then_some(state.digest),
             differs: state.differs,
             keeps_log: state.is_disputed && state.status.bytes <= self.plan.limits.log_bytes / 2,
         };

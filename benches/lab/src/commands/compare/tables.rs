@@ -123,8 +123,8 @@ pub(crate) fn better_peers(results: &Results) -> Comparison {
 /// Returns all cells.
 #[rustfmt::skip] // One column a line.
 pub(crate) fn rows(results: &Results) -> Table {
-    let median = |figure: Figure| move |cell: &Cell| cell.median(figure).map(digits).unwrap_or_default();
-    let latency = |quantile| move |cell: &Cell| cell.latency(quantile).map(|us| digits(us / 1e3)).unwrap_or_default();
+    let median = |figure: Figure| move |cell: &Cell| cell.median(figure).map_or_default(digits);
+    let latency = |quantile| move |cell: &Cell| cell.latency(quantile).map_or_default(|us| digits(us / 1e3));
     let columns = Columns::new()
         .add("load", |cell: &Cell| cell.case.load.words())
         .add("members", |cell| cell.case.members)

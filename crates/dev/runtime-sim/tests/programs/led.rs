@@ -34,7 +34,7 @@ async fn task(led: Led<List>, host: u64) -> Result<(), ClientError> {
     loop {
         // An error does not end it, so only the host can.
         let state = led.log.state(ReadLevel::Local).await;
-        let items = state.map(|state| state.reply.items).unwrap_or_default();
+        let items = state.map_or_default(|state| state.reply.items);
         if items.iter().any(|item| item.id == TRAP) && FAILURES.replace(1) == 0 {
             return Err(ClientError::TimedOut);
         }

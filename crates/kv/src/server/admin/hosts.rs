@@ -138,7 +138,7 @@ async fn change_members<M: Member>(
         .map(add);
     let is_added_again = early.clone().next().is_some() && !is_inherited;
     let early: Vec<_> = early
-        .chain(Some(voters.clone()).filter(|_| after < before))
+        .chain((after < before).then(|| voters.clone()))
         .collect();
     if !early.is_empty() && !is_inherited {
         orders.propose(&ClusterOrder::Place(early)).await?;
@@ -150,7 +150,7 @@ async fn change_members<M: Member>(
     };
     let late = new
         .map(add)
-        .chain(Some(voters).filter(|_| after > before.max(placement.voters.into())));
+        .chain((after > before.max(placement.voters.into())).then_some(voters));
     let late: Vec<_> = late
         .chain(gone.iter().map(|id| Placing::Host(*id, HostState::Leaving)))
         .collect();

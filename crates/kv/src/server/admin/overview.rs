@@ -97,7 +97,7 @@ pub(crate) async fn tell_client_address(
     announced: Option<&ClientAddress>,
     is_managed: bool,
 ) {
-    let alias = announced.map(ToString::to_string).unwrap_or_default();
+    let alias = announced.map_or_default(ToString::to_string);
     // Older programs read only the contact, and only if it is a socket address.
     let contact = alias.parse().unwrap_or(listening).to_string();
     let mark = if is_managed { MANAGED } else { "" };

@@ -197,7 +197,7 @@ impl<M: Shard> Nodes<'_, M> {
         let outage = ranges.iter().find_map(|range| map.outage(range.id));
         // Clients split a line at each colon.
         let line = |why: String| format!("cluster_fail_reason:{}\r\n", why.replace(':', ";"));
-        let reason = outage.map(line).unwrap_or_default();
+        let reason = outage.map_or_default(line);
         format!(
             "cluster_state:{state}\r\ncluster_slots_assigned:{assigned}\r\ncluster_slots_ok:{ok}\r\n\
              cluster_slots_pfail:0\r\ncluster_slots_fail:{}\r\ncluster_known_nodes:{}\r\ncluster_size:{}\r\n\

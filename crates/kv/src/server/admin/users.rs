@@ -5,8 +5,7 @@ use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex};
 
-use argon2::password_hash::rand_core::OsRng;
-use argon2::password_hash::{PasswordHash, SaltString};
+use argon2::password_hash::phc::PasswordHash;
 use argon2::{Argon2, PasswordHasher, PasswordVerifier};
 use bytes::Bytes;
 use quorate_node::tasks::spawn_blocking;
@@ -150,9 +149,9 @@ impl Users {
 
 /// Hashes a password with a random salt, for a list of users.
 pub fn hash_password(password: &[u8]) -> String {
-    let salt = SaltString::generate(&mut OsRng);
-    let hash = Argon2::default().hash_password(password, &salt);
-    hash.expect("the default parameters are valid").to_string()
+    let hash = Argon2::default().hash_password(password);
+    hash.expect("the parameters are valid, and the system has random bytes")
+        .to_string()
 }
 
 #[cfg(test)]
@@ -164,9 +163,8 @@ mod tests {
     fn quick_hash(password: &str) -> String {
         let params = argon2::Params::new(8, 1, 1, None).unwrap();
         let quick = Argon2::new(argon2::Algorithm::Argon2id, argon2::Version::V0x13, params);
-        let salt = SaltString::from_b64("c29tZXNhbHQ").unwrap();
         quick
-            .hash_password(password.as_bytes(), &salt)
+            .hash_password_with_salt(password.as_bytes(), b"somesalt")
             .unwrap()
             .to_string()
     }

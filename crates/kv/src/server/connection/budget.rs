@@ -31,7 +31,7 @@ impl Budget {
     fn take_down_to(&self, least: usize, bytes: usize) -> bool {
         let less = |left: usize| left.checked_sub(bytes).filter(|left| *left >= least);
         self.left
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, less)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, less)
             .is_ok()
     }
 

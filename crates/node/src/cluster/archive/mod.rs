@@ -49,7 +49,7 @@ pub(super) use self::upload::{Archiver, health_of};
 type Result<T, E = ArchiveError> = std::result::Result<T, E>;
 type OnProgress = Arc<dyn Fn(&Progress) + Send + Sync>;
 
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
 
 /// A store with its settings. Clones are cheap.
 #[derive(Clone)]

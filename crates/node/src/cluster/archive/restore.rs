@@ -419,7 +419,7 @@ impl Cluster {
         if replaces == Replaces::Nothing
             && let Some((id, present)) = self.look_up(name, self.deadline()).await?
         {
-            let until = Some(self.deadline()).filter(|_| !present.is_restoring);
+            let until = (!present.is_restoring).then(|| self.deadline());
             match self.members(name, id, until).await {
                 // An earlier attempt has failed, and was given up.
                 Err(ClusterError::NotFound(_)) => {}

@@ -59,10 +59,7 @@ impl Tail {
         match self.runs.last() {
             Some(run) => (run.epoch, run.last()),
             None => (
-                self.head
-                    .snapshot
-                    .map(|meta| meta.epoch)
-                    .unwrap_or_default(),
+                self.head.snapshot.map_or_default(|meta| meta.epoch),
                 self.base(),
             ),
         }

@@ -70,7 +70,7 @@ pub(crate) fn check_copy(log: &str, copy: &CopyStatus) {
     };
     if copy.differences > 0 || copy.differs_since.or(copy.undecided_since).is_some() {
         let field = process.record.states.borrow().difference(log);
-        let field = field.map(|field| format!(": {field}")).unwrap_or_default();
+        let field = field.map_or_default(|field| format!(": {field}"));
         process.fail(&format!(
             "has another state of log {log:?} than the other hosts{field}. {ADVICE}"
         ));

@@ -306,7 +306,7 @@ impl World<'_> {
 
     /// Checks that a later start of a member in memory votes for nobody before it has caught up.
     pub(super) fn check_memory(&mut self, at: At) -> Verdict {
-        let running = Some(self.running(at)).filter(|_| self.is_in_memory(at.log));
+        let running = self.is_in_memory(at.log).then(|| self.running(at));
         let Some((running, history)) = running.and_then(|it| Some((it, it.admission.status().id?)))
         else {
             return Ok(());

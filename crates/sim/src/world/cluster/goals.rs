@@ -365,7 +365,7 @@ impl World<'_> {
     /// Returns the voters of the catalog.
     pub(super) fn voters(&self) -> Vec<NodeId> {
         let present = self.leader_of(0).and_then(|at| self.configuration_of(at));
-        present.map(Configuration::voters).unwrap_or_default()
+        present.map_or_default(Configuration::voters)
     }
 
     /// Returns the number of copies on a host.

@@ -128,7 +128,7 @@ impl Probe {
             && !serves
             && promise.logs.contains(&log)
         {
-            let what = views.next().map(says).unwrap_or_default();
+            let what = views.next().map_or_default(says);
             return Err(Violation::new(promise.invariant, what));
         }
         match views.find(|(_, health)| health.serves != serves) {

@@ -21,7 +21,7 @@ fn a_first_look_takes_at_most_ten_minutes() {
     let quick = plan("--quick").unwrap();
     assert_eq!((quick.policies.len(), quick.peers.len()), (9, 2));
     assert!(
-        quick.takes() < Duration::from_secs(10 * 60),
+        quick.takes() < Duration::from_mins(10),
         "{:?}",
         quick.takes()
     );

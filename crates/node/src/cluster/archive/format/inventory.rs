@@ -75,7 +75,7 @@ impl Description {
             name: log.name.clone(),
             kind: log.kind.clone(),
             policies: log.known_policies(),
-            copies: Some(log.copies).filter(|_| !log.has_default_copies),
+            copies: (!log.has_default_copies).then_some(log.copies),
             hosts: log.named_hosts(),
             leader_zone: log.leader_zone.clone(),
             read_copies: log.read_copies.clone(),

@@ -146,8 +146,8 @@ impl Pack {
         let entries = bytes
             .get(HEAD_BYTES..)
             .unwrap_or_default()
-            .chunks_exact(ENTRY_BYTES);
-        let entries = entries.take(self.pieces as usize);
+            .as_chunks::<ENTRY_BYTES>();
+        let entries = entries.0.iter().take(self.pieces as usize);
         Ok(entries
             .filter_map(|entry| Packed::decode(&path, &bytes, entry))
             .collect())
@@ -158,7 +158,7 @@ impl Item {
     fn fields(&self, offset: u64) -> [u64; FIELDS] {
         let Object { last, series, .. } = self.object;
         let start = self.object.start();
-        let linked = series.link.map(|link| link.series).unwrap_or_default();
+        let linked = series.link.map_or_default(|link| link.series);
         [
             self.key.log.get().into(),
             self.key.history,

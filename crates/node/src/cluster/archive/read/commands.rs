@@ -69,12 +69,7 @@ impl Archive {
 impl Search {
     /// Returns `false` if the history has changed, and has to be read again.
     async fn read(&mut self, archive: &Archive, history: &mut History) -> Result<bool> {
-        let mut last = history
-            .chain
-            .0
-            .first()
-            .map(Object::start)
-            .unwrap_or_default();
+        let mut last = history.chain.0.first().map_or_default(Object::start);
         let (from, to) = (self.from, self.to);
         let is_wanted = move |object: &Object| {
             object.is_piece() && !from.follows(object.last) && to.includes(object.start())

@@ -130,7 +130,7 @@ async fn verify(
         let needed = later
             .chain
             .base_at(before(wall_time(), batch.archive.window));
-        let oldest = first.max(needed.map(|base| base.last).unwrap_or_default());
+        let oldest = first.max(needed.map_or_default(|base| base.last));
         faults.retain(|(at, _)| at.position >= oldest.position);
         // The deletion of a whole log begins with its description.
         let description = Description::path(&later.folder);

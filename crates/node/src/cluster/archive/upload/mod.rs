@@ -249,8 +249,7 @@ impl Archiver {
         let leads = lock(&self.leads);
         let mut status = leads
             .get(&id)
-            .map(|lead| lead.status(patience, self.now()))
-            .unwrap_or_default();
+            .map_or_default(|lead| lead.status(patience, self.now()));
         if id == CopyId::CATALOG {
             // One finding stands for all logs of this host.
             let delays = leads.values().filter_map(|lead| lead.store_delay(patience));

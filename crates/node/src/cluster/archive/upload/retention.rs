@@ -48,7 +48,7 @@ impl Uploader {
         let folder = self.folder.clone();
         let policy = self.policy;
         let cluster = folder_of(self.cluster);
-        let end = cursor.map(Cursor::end).unwrap_or_default();
+        let end = cursor.map_or_default(Cursor::end);
         let own = cursor.map(|cursor| cursor.series.id);
         Box::pin(async move {
             let _turn = archiver.retention.acquire().await;

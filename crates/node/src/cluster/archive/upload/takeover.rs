@@ -237,7 +237,7 @@ impl Uploader {
             }
         } else {
             let page = self.lead.page(position.next()).await?;
-            page.map(|page| page.entries.before).unwrap_or_default()
+            page.map_or_default(|page| page.entries.before)
         };
         if object.is_saved()
             || own.epoch == Epoch::default()

@@ -122,7 +122,7 @@ impl Archiver {
         let oldest = before(self.now().unwrap_or_default(), age_max);
         // The time in a name may be far ahead, so the time since an earlier listing counts, too.
         let marked = marks.0.take_if(|(at, _)| at.elapsed() >= age_max);
-        let marked = marked.map(|(_, marked)| marked).unwrap_or_default();
+        let marked = marked.map_or_default(|(_, marked)| marked);
         marks.0.get_or_insert_with(|| {
             let last = listed.iter().map(|pack| (pack.run, pack.number));
             (Instant::now(), last.collect())

@@ -64,7 +64,7 @@ pub(super) struct Kept {
 
 impl Cursor {
     pub(super) fn end(&self) -> Point {
-        self.last.map(|object| object.last).unwrap_or_default()
+        self.last.map_or_default(|object| object.last)
     }
 
     /// Returns the last entry in an own object or a pack.
