@@ -3,7 +3,7 @@
 //!
 //! Three members run the production engine and codec in one thread, and all three are counted.
 //! Disks, sockets and the clock are left out, so each run has the same counts. The benchmark fails
-//! if one is a twentieth above the figure that is recorded below, for Rust 1.95 on x86-64.
+//! if one is a twentieth above the figure that is recorded below, for Rust 1.100 on x86-64.
 #![allow(
     missing_docs,
     unreachable_pub,
@@ -227,12 +227,12 @@ fn recorded(instructions: u64, allocations: u64) -> LibraryBenchmarkConfig {
 }
 
 #[library_benchmark]
-#[bench::raft_alone(args = (Members::new(Raft), 1), config = recorded(72_796, 40))]
-#[bench::raft_batch(args = (Members::new(Raft), 64), config = recorded(194_163, 41))]
-#[bench::paxos_alone(args = (Members::new(Paxos), 1), config = recorded(78_357, 41))]
-#[bench::paxos_batch(args = (Members::new(Paxos), 64), config = recorded(201_939, 44))]
-#[bench::primary_alone(args = (Members::new(PrimaryBackup), 1), config = recorded(75_621, 40))]
-#[bench::primary_batch(args = (Members::new(PrimaryBackup), 64), config = recorded(198_153, 45))]
+#[bench::raft_alone(args = (Members::new(Raft), 1), config = recorded(69_667, 40))]
+#[bench::raft_batch(args = (Members::new(Raft), 64), config = recorded(189_637, 41))]
+#[bench::paxos_alone(args = (Members::new(Paxos), 1), config = recorded(74_112, 41))]
+#[bench::paxos_batch(args = (Members::new(Paxos), 64), config = recorded(195_808, 44))]
+#[bench::primary_alone(args = (Members::new(PrimaryBackup), 1), config = recorded(71_800, 40))]
+#[bench::primary_batch(args = (Members::new(PrimaryBackup), 64), config = recorded(192_479, 45))]
 fn commits(mut members: Members, commands: u64) -> Members {
     for _ in 0..COMMITS {
         members.commit(commands);

@@ -3,7 +3,7 @@
 //!
 //! Three real hosts run in a simulation, and all three are counted, with their simulated disks and
 //! links. The program starts itself again under valgrind. It fails if a count is a tenth above the
-//! figure that is recorded below, for Rust 1.95 on x86-64.
+//! figure that is recorded below, for Rust 1.100 on x86-64.
 
 use std::alloc::System;
 use std::error::Error;
@@ -24,9 +24,9 @@ use tokio::time::sleep;
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 /// Recorded counts of one write to a random log.
-const WRITE: Counts = Counts([8.7, 5.6, 94.4, 255_238.0]);
+const WRITE: Counts = Counts([8.6, 5.6, 94.4, 255_195.0]);
 /// Recorded counts of one second without any call, beyond those of a cluster without logs.
-const IDLE_SECOND: Counts = Counts([329.0, 266.7, 4873.2, 15_484_748.0]);
+const IDLE_SECOND: Counts = Counts([329.6, 266.5, 4876.1, 15_376_942.0]);
 
 const HOSTS: [u64; 3] = [1, 2, 3];
 const LOGS: u64 = 200;

@@ -19,6 +19,9 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use anyhow::Result;
+// Only the example `tidy` uses these, and `cargo test` would call them unused.
+#[cfg(test)]
+use {serde as _, serde_json as _};
 
 const HELP: &str = "\
 Commands of the Quorate workspace
