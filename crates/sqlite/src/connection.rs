@@ -5,6 +5,7 @@ use std::sync::Arc;
 use rusqlite::config::DbConfig;
 use rusqlite::hooks::AuthContext;
 use rusqlite::limits::Limit;
+use rusqlite::types::ToSqlOutput;
 use rusqlite::{OpenFlags, StatementStatus};
 
 use crate::error::clear_system_error;
@@ -60,7 +61,7 @@ impl Connection {
         flags.set(OpenFlags::SQLITE_OPEN_CREATE, may_create);
         #[allow(unsafe_code, reason = "SQLite does not own the VFS")]
         // SAFETY: `Self` holds the VFS, and drops `raw` first.
-        let mut raw = unsafe { vfs.connect(flags) }?;
+        let raw = unsafe { vfs.connect(flags) }?;
         raw.set_prepared_statement_cache_capacity(CACHED_MAX);
         raw.set_limit(Limit::SQLITE_LIMIT_LENGTH, VALUE_BYTES_MAX)?;
         raw.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;
@@ -183,8 +184,9 @@ impl Connection {
             )));
         }
         for (number, value) in (1_usize..).zip(params) {
+            let value = ToSqlOutput::Borrowed(value.borrowed());
             compiled
-                .raw_bind_parameter(number, value.borrowed())
+                .raw_bind_parameter(number, value)
                 .map_err(SqlError::of)?;
         }
         // SQLite would go on counting from the earlier runs, which a restarted copy has not had.
@@ -203,7 +205,11 @@ impl Connection {
             Ok(())
         })?;
         // Only now, because running compiles it again if the schema has changed.
-        output.columns = compiled.column_names().map(str::to_owned).collect();
+        output.columns = compiled
+            .column_names()
+            .into_iter()
+            .map(str::to_owned)
+            .collect();
         Ok(output)
     }
 

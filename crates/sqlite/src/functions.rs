@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock, Mutex};
 
 use quorate::ApplyContext;
 use rusqlite::functions::{Context, FunctionFlags};
-use rusqlite::types::{Value as Owned, ValueRef};
+use rusqlite::types::{ToSqlOutput, Value as Owned, ValueRef};
 use rusqlite::{Result, params_from_iter};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -250,7 +250,7 @@ fn evaluate(sql: &str, arguments: &[ValueRef<'_>]) -> Result<Value> {
             let opened = rusqlite::Connection::open_in_memory()?;
             cell.get_or_init(|| opened)
         };
-        let arguments = params_from_iter(arguments);
+        let arguments = params_from_iter(arguments.iter().copied().map(ToSqlOutput::Borrowed));
         plain
             .prepare_cached(sql)?
             .query_row(arguments, |row| row.get_ref(0).map(Value::of))

@@ -169,11 +169,6 @@ pub(crate) fn check_action(context: &AuthContext<'_>, notes: &Notes) -> Result<(
             pragma_name: "data_version" | "page_size",
             pragma_value: None,
         } if context.database_name == Some("main") && (is_query || !notes.is_pragma) => Ok(()),
-        // `fts5vocab` asks for this when it connects. All copies have the same.
-        AuthAction::Pragma {
-            pragma_name: "encoding",
-            pragma_value: None,
-        } if is_query || !notes.is_pragma => Ok(()),
         AuthAction::Pragma {
             pragma_name,
             pragma_value: None,

@@ -39,7 +39,7 @@ fn fault_of_shadows(
     const TRIGGERS: &str = "SELECT 1 FROM (SELECT * FROM sqlite_schema UNION ALL SELECT * FROM temp.sqlite_schema) \
         WHERE type = 'trigger' AND tbl_name = ? COLLATE NOCASE";
     // Only the module knows which tables these options need.
-    let mut model = rusqlite::Connection::open_in_memory()?;
+    let model = rusqlite::Connection::open_in_memory()?;
     // A second statement fails, but only after it is compiled, which is enough for a pragma.
     model.authorizer(Some(|context: AuthContext<'_>| match context.action {
         AuthAction::Pragma {

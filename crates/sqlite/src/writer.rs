@@ -600,9 +600,9 @@ fn connect(
     sources: &Arc<Mutex<Sources>>,
     changes: &Arc<Mutex<Changes>>,
 ) -> Result<Connection, SqlError> {
-    let mut connection = Connection::open(vfs, true).map_err(SqlError::of)?;
+    let connection = Connection::open(vfs, true).map_err(SqlError::of)?;
     functions::replace(&connection, state, sources).map_err(SqlError::of)?;
-    configure(&mut connection, Arc::clone(changes)).map_err(SqlError::of)?;
+    configure(&connection, Arc::clone(changes)).map_err(SqlError::of)?;
     if state.rules > Rules::First {
         time_zone::hide()?;
         let schema = Schema::read(&connection)?;
@@ -617,8 +617,8 @@ fn connect(
     Ok(connection)
 }
 
-fn configure(connection: &mut Connection, changes: Arc<Mutex<Changes>>) -> rusqlite::Result<()> {
-    let raw = &mut connection.raw;
+fn configure(connection: &Connection, changes: Arc<Mutex<Changes>>) -> rusqlite::Result<()> {
+    let raw = &connection.raw;
     raw.busy_timeout(WAL_WAIT_MAX)?;
     // A plan must not depend on the values with which a cached statement has run before.
     raw.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
