@@ -170,6 +170,15 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_hash_of_an_earlier_release_still_lets_its_user_in() {
+        // From argon2 0.5, with the settings of 0.1.4.
+        let hash = "$argon2id$v=19$m=19456,t=2,p=1$rpvXhYVNvqLXj+UyAkVqWA$pW/hTdUEYziLn1F5edZhhDaOkpJp9KD6+hWXGHBCchY";
+        let users = Users::parse(&format!("ana read {hash}")).unwrap();
+        assert!(users.check("ana", &Bytes::from("secret")).await);
+        assert!(!users.check("ana", &Bytes::from("other")).await);
+    }
+
+    #[tokio::test]
     async fn logins_with_the_same_password_take_one_hash() {
         let users = Users::parse(&format!("ana read {}", quick_hash("secret"))).unwrap();
         let held = users.permits.acquire_many(CHECKS_MAX as u32).await.unwrap();
