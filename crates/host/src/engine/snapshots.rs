@@ -175,6 +175,10 @@ pub struct SnapshotWorker<D: Disk, S: StateMachine> {
     store: SnapshotStore<D>,
     own: Option<Own<D, S::Snapshot>>,
     incoming: Option<Incoming<D>>,
+    /// Snapshot from which the replica would rebuild its state.
+    in_use: Option<SnapshotMeta>,
+    /// Older snapshots that other members are fetching.
+    held: Vec<SnapshotMeta>,
 }
 
 /// Snapshot of another member that is being stored.
@@ -207,6 +211,8 @@ impl<D: Disk, S: StateMachine> SnapshotWorker<D, S> {
             store,
             own: None,
             incoming: None,
+            in_use: None,
+            held: Vec::new(),
         }
     }
 
@@ -233,7 +239,8 @@ impl<D: Disk, S: StateMachine> SnapshotWorker<D, S> {
                 image,
                 held,
             } => {
-                self.store.hold(held);
+                self.store.hold(held.clone());
+                self.held = held;
                 self.begin(position, epoch, image, io)
             }
             SnapshotTask::Read {
@@ -264,6 +271,7 @@ impl<D: Disk, S: StateMachine> SnapshotWorker<D, S> {
             SnapshotTask::Load { snapshot } => {
                 // It would keep the old state in memory.
                 self.own = None;
+                self.in_use = Some(snapshot);
                 let loaded = io.load(&self.store, snapshot)?;
                 let state = loaded.map_err(|why| SnapshotFailure::Malformed(snapshot, why))?;
                 tracing::info!(position = %snapshot.position, "state replaced by a snapshot");
@@ -315,6 +323,7 @@ impl<D: Disk, S: StateMachine> SnapshotWorker<D, S> {
             (Ok(snapshot), None) => {
                 let (position, bytes) = (snapshot.position, snapshot.bytes);
                 tracing::info!(%position, bytes, "snapshot taken");
+                self.in_use = Some(snapshot);
                 // A fetch that the log has overtaken would keep the snapshot that it continues.
                 (self.incoming).take_if(|incoming| incoming.receiver.meta().position < position);
                 Ok(Some(Notice::SnapshotStored(snapshot)))
@@ -448,17 +457,34 @@ impl<D: Disk, S: StateMachine> SnapshotWorker<D, S> {
             self.incoming = Some(incoming);
             return Ok(Some(Notice::Received { snapshot, upto }));
         }
-        let stored = match incoming.receiver.finish() {
+        let stored = match self.finish_received(incoming.receiver) {
             Ok(stored) => stored,
             Err(error) => return self.not_received(snapshot, error),
         };
         let (position, bytes) = (snapshot.position, snapshot.bytes);
         if incoming.base.is_some() {
+            // The replica applies them without a `Load`. Their snapshot keeps the one that it continues.
+            self.in_use = Some(stored);
             tracing::info!(%position, bytes, "missing entries fetched");
         } else {
             tracing::info!(%position, bytes, "snapshot fetched");
         }
         Ok(Some(Notice::Fetched(stored)))
+    }
+
+    /// Stores a received snapshot, and keeps the one in use. The log may have overtaken the fetch,
+    /// and then does not install it.
+    fn finish_received(
+        &mut self,
+        receiver: SnapshotReceiver<D>,
+    ) -> Result<SnapshotMeta, SnapshotError> {
+        // After a start, it is the newest.
+        self.in_use = self.in_use.or_else(|| self.store.newest());
+        let needed = self.held.iter().copied().chain(self.in_use);
+        self.store.hold(needed.collect());
+        let stored = receiver.finish();
+        self.store.hold(self.held.clone());
+        stored
     }
 
     /// Reports that a received snapshot could not be stored. The leader offers one again, unless the

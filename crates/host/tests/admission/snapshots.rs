@@ -1,4 +1,4 @@
-//! Snapshot tasks that find no room in the queue, and snapshots that cannot be loaded.
+//! Snapshot tasks that find no room in the queue, and snapshots that cannot be loaded or are not needed.
 
 use std::time::Duration;
 
@@ -211,4 +211,32 @@ fn a_fetched_snapshot_that_is_malformed_ends_the_member_and_is_no_disk_error() {
     assert!(
         matches!(failure.into(), RecoveryError::MalformedSnapshot(which, _) if which == snapshot)
     );
+}
+
+#[test]
+fn fetches_that_the_log_has_overtaken_leave_the_snapshot_in_use() {
+    let store_at = |store: &SnapshotStore<MemDisk>, position, content: &[u8]| {
+        let mut writer = store.write(Position(position), Term(1).epoch()).unwrap();
+        writer.write(content).unwrap();
+        writer.finish().unwrap()
+    };
+    // One replaces a snapshot at its own log index, and two later ones an older snapshot.
+    for positions in [&[9][..], &[10, 11]] {
+        let [store, others] = [1, 2].map(|id| Member::new(id, THREE).running.unwrap().snapshots);
+        let own = store_at(&store, 9, b"own state");
+        let mut worker = SnapshotWorker::new(store);
+        for position in positions {
+            let snapshot = store_at(&others, *position, CONTENT);
+            let mut execute = |task| worker.execute(task, &mut Loader).unwrap();
+            execute(SnapshotTask::Receive { snapshot });
+            let written = execute(SnapshotTask::Write {
+                snapshot,
+                offset: 0,
+                data: CONTENT.into(),
+            });
+            assert!(matches!(written, Some(Notice::Fetched(_))));
+        }
+        let read = worker.store().read_chunk(&own, 0, 100);
+        assert_eq!(read.unwrap(), "own state", "after {positions:?}");
+    }
 }
