@@ -38,6 +38,10 @@ pub(in crate::world) struct Facts {
     pub last_empty: Option<Moment>,
     /// Last time at which it was not admitted, because it was empty or retired.
     pub last_waiting: Option<Moment>,
+    /// Its start at that time, and the first one that reported the admission. Its claim has the
+    /// number of a start from the one to the other.
+    pub waited_in: Life,
+    pub admitted_in: Life,
     pub may_be_there: bool,
     pub may_be_gone: bool,
     /// `true` if a repair may have drawn another disk id.

@@ -84,12 +84,13 @@ impl World<'_> {
         let (now, is_admitted) = (self.now, status.standing == Standing::Admitted);
         let facts = &mut self[at].facts;
         if !is_admitted {
-            facts.last_waiting = Some(now);
+            (facts.last_waiting, facts.waited_in) = (Some(now), facts.life);
         }
         if std::mem::replace(&mut facts.is_admitted, is_admitted) || !is_admitted {
             return Ok(());
         }
         (facts.is_contested, facts.claimed, facts.is_accepted) = (false, now, false);
+        facts.admitted_in = facts.life;
         // A crash can end the process that has stored its admission before it reports that.
         let stored = facts.last_waiting.filter(|_| facts.last_start == now);
         let is_overtaken = |rival: &Facts| {
@@ -275,6 +276,9 @@ impl World<'_> {
         let is_voting = facts.is_admitted && !is_excluded;
         let begins = !std::mem::replace(&mut facts.is_voting, is_voting) && is_voting;
         facts.is_intact = is_voting && !facts.is_damaged && !facts.is_hit && !is_unsure;
+        if begins && !has_taken_back && self.has_highest_claim(at) {
+            self[at].facts.is_contested = false;
+        }
         if begins && !has_taken_back && !self.is_superseded(at) {
             self.retire_rivals(at, status.committed);
         }
@@ -343,6 +347,15 @@ impl World<'_> {
                 rival.retired_at = Some(committed).filter(|at| *at > Position::ZERO);
             }
         });
+    }
+
+    /// Returns `true` if peers have accepted a claim of this directory with a higher start number
+    /// than those of all rivals. It wins however late they hear of it, once its rival is silent.
+    fn has_highest_claim(&self, at: At) -> bool {
+        let facts = &self[at].facts;
+        facts.is_accepted
+            && self.any_rival(at, |rival| rival.has_voted)
+            && !self.any_rival(at, |rival| rival.admitted_in >= facts.waited_in)
     }
 
     /// Returns `true` if the id has gone to another directory. Peers that still hear this one refuse
