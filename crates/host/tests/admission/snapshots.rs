@@ -125,10 +125,7 @@ impl Running {
 
 /// Returns a snapshot whose checksum is right, but which holds no state.
 fn malformed() -> SnapshotMeta {
-    let store = Member::new(2, THREE).running.unwrap().snapshots;
-    let mut writer = store.write(Position(9), Term(1).epoch()).unwrap();
-    writer.write(CONTENT).unwrap();
-    writer.finish().unwrap()
+    store_at(&empty_store(), 9, CONTENT)
 }
 
 #[test]
@@ -197,7 +194,7 @@ impl SnapshotIo<MemDisk, Stateless> for Loader {
 /// A disk error would lead to a repair, which would only fetch the same snapshot again.
 #[test]
 fn a_fetched_snapshot_that_is_malformed_ends_the_member_and_is_no_disk_error() {
-    let mut worker = SnapshotWorker::new(Member::new(1, THREE).running.unwrap().snapshots);
+    let mut worker = SnapshotWorker::new(empty_store());
     let mut execute = |task| worker.execute(task, &mut Loader);
     let (snapshot, offset, data) = (malformed(), 0, CONTENT.into());
     execute(SnapshotTask::Receive { snapshot }).unwrap();
@@ -213,30 +210,103 @@ fn a_fetched_snapshot_that_is_malformed_ends_the_member_and_is_no_disk_error() {
     );
 }
 
-#[test]
-fn fetches_that_the_log_has_overtaken_leave_the_snapshot_in_use() {
-    let store_at = |store: &SnapshotStore<MemDisk>, position, content: &[u8]| {
-        let mut writer = store.write(Position(position), Term(1).epoch()).unwrap();
-        writer.write(content).unwrap();
-        writer.finish().unwrap()
+type Worker = SnapshotWorker<MemDisk, Stateless>;
+
+fn empty_store() -> SnapshotStore<MemDisk> {
+    Member::new(1, THREE).running.unwrap().snapshots
+}
+
+fn store_at(store: &SnapshotStore<MemDisk>, position: u64, content: &[u8]) -> SnapshotMeta {
+    let mut writer = store.write(Position(position), Term(1).epoch()).unwrap();
+    writer.write(content).unwrap();
+    writer.finish().unwrap()
+}
+
+/// Lets the worker store a snapshot of its own state.
+fn take(worker: &mut Worker, position: u64) -> SnapshotMeta {
+    let task = SnapshotTask::Take {
+        position: Position(position),
+        epoch: Term(1).epoch(),
+        image: Restored::empty(Stateless).into_new_cluster(),
+        held: Vec::new(),
     };
-    // One replaces a snapshot at its own log index, and two later ones an older snapshot.
-    for positions in [&[9][..], &[10, 11]] {
-        let [store, others] = [1, 2].map(|id| Member::new(id, THREE).running.unwrap().snapshots);
-        let own = store_at(&store, 9, b"own state");
-        let mut worker = SnapshotWorker::new(store);
-        for position in positions {
-            let snapshot = store_at(&others, *position, CONTENT);
-            let mut execute = |task| worker.execute(task, &mut Loader).unwrap();
-            execute(SnapshotTask::Receive { snapshot });
-            let written = execute(SnapshotTask::Write {
-                snapshot,
-                offset: 0,
-                data: CONTENT.into(),
-            });
-            assert!(matches!(written, Some(Notice::Fetched(_))));
-        }
-        let read = worker.store().read_chunk(&own, 0, 100);
-        assert_eq!(read.unwrap(), "own state", "after {positions:?}");
+    worker.execute(task, &mut Loader).unwrap();
+    while worker.is_writing() {
+        worker.write_on(1024, &mut Loader).unwrap();
     }
+    worker.store().newest().unwrap()
+}
+
+/// Lets the worker receive a snapshot, which holds only entries if it continues a `base`.
+fn fetch(
+    worker: &mut Worker,
+    position: u64,
+    content: &[u8],
+    base: Option<SnapshotMeta>,
+) -> SnapshotMeta {
+    let snapshot = store_at(&empty_store(), position, content);
+    let receive = match base {
+        Some(base) => SnapshotTask::ReceiveEntries { snapshot, base },
+        None => SnapshotTask::Receive { snapshot },
+    };
+    worker.execute(receive, &mut Loader).unwrap();
+    let write = SnapshotTask::Write {
+        snapshot,
+        offset: 0,
+        data: Bytes::copy_from_slice(content),
+    };
+    match worker.execute(write, &mut Loader).unwrap() {
+        Some(Notice::Fetched(stored)) => stored,
+        _ => panic!("the snapshot at {position} was not stored"),
+    }
+}
+
+/// Checks that fetches which the log has overtaken leave the snapshot that `begin_to_use` returns.
+///
+/// The worker starts with a snapshot at log index 5, which `begin_to_use` gets.
+fn assert_stays(begin_to_use: impl Fn(&mut Worker, SnapshotMeta) -> SnapshotMeta) {
+    // One fetch replaces a snapshot at its own log index, and two later ones an older snapshot.
+    for distances in [&[0][..], &[1, 2]] {
+        let store = empty_store();
+        let found = store_at(&store, 5, b"own state");
+        let mut worker = SnapshotWorker::new(store);
+        let in_use = begin_to_use(&mut worker, found);
+        let content = worker.store().read_chunk(&in_use, 0, 1024).unwrap();
+        for distance in distances {
+            fetch(&mut worker, in_use.position.0 + distance, CONTENT, None);
+        }
+        let read = worker.store().read_chunk(&in_use, 0, 1024);
+        assert_eq!(read.unwrap(), content, "after {distances:?}");
+    }
+}
+
+#[test]
+fn overtaken_fetches_leave_the_snapshot_in_use_that_the_start_has_found() {
+    assert_stays(|_, found| found);
+}
+
+#[test]
+fn overtaken_fetches_leave_the_snapshot_in_use_that_the_member_has_taken() {
+    assert_stays(|worker, _| {
+        fetch(worker, 7, CONTENT, None);
+        take(worker, 9)
+    });
+}
+
+#[test]
+fn overtaken_fetches_leave_the_snapshot_in_use_that_the_member_has_loaded() {
+    let mut leader = SnapshotWorker::new(empty_store());
+    let taken = take(&mut leader, 9);
+    let state = leader.store().read_chunk(&taken, 0, 1024).unwrap();
+    assert_stays(|worker, _| {
+        let snapshot = fetch(worker, 9, &state, None);
+        let loaded = worker.execute(SnapshotTask::Load { snapshot }, &mut Loader);
+        assert!(matches!(loaded, Ok(Some(Notice::Loaded(_)))));
+        snapshot
+    });
+}
+
+#[test]
+fn overtaken_fetches_leave_the_snapshot_in_use_that_holds_fetched_entries() {
+    assert_stays(|worker, found| fetch(worker, 9, b"entries", Some(found)));
 }
