@@ -300,3 +300,75 @@ impl<S: StateMachine> SnapshotIo<AnyDisk, S> for ThreadIo<S> {
         self.pace.on_written(bytes)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use quorate_core::{ApplyContext, ClusterId, Epoch, NodeId, Position, TypedStateMachine};
+    use quorate_journal::MemDisk;
+
+    use super::*;
+
+    #[derive(Clone, serde::Serialize, serde::Deserialize)]
+    struct Stateless;
+
+    impl TypedStateMachine for Stateless {
+        type Command = ();
+        type Reply = ();
+
+        fn apply(&mut self, _: ApplyContext, (): ()) {}
+    }
+
+    /// Asks for a chunk of each snapshot in turn, while the bandwidth lets no read through.
+    ///
+    /// Panics if a read is refused. Only one waits at any time, so the others must have left the
+    /// backlog.
+    async fn ask_for_chunks(positions: impl Iterator<Item = u64>) {
+        let disk = AnyDisk::new(MemDisk::new());
+        let (store, _) = SnapshotStore::open(disk, ClusterId(1), 512).expect("an empty disk");
+        let restore: Restorer<Stateless> = Arc::new(StateMachine::restore);
+        let (sender, mut news) = batch_queue(usize::MAX);
+        let mut thread = SnapshotThread::start(store, restore, sender, Bandwidth::new(1));
+        for (count, position) in positions.enumerate() {
+            let snapshot = SnapshotMeta {
+                position: Position(position),
+                epoch: Epoch::default(),
+                bytes: 1 << 20,
+                checksum: 0,
+            };
+            let read = SnapshotTask::Read {
+                to: NodeId(2),
+                snapshot,
+                offset: 0,
+                length: 1 << 20,
+            };
+            assert!(thread.push(read), "read {count} was refused");
+
+            // This write fails at once, and so tells that the thread has seen the read.
+            let write = SnapshotTask::Write {
+                snapshot,
+                offset: 0,
+                data: Bytes::new(),
+            };
+            assert!(thread.push(write));
+            let is_failure = |one: &_| matches!(one, News::Snapshots(Notice::FetchFailed(_)));
+            let mut arrived = Vec::new();
+            while !arrived.iter().any(is_failure) {
+                news.ready().await.expect("the thread runs");
+                news.take(&mut arrived);
+            }
+        }
+        drop(news);
+        thread.close().await;
+    }
+
+    #[tokio::test]
+    async fn a_repeated_read_leaves_the_backlog() {
+        ask_for_chunks(std::iter::repeat_n(1, 2 * READS_MAX.get())).await;
+    }
+
+    #[tokio::test]
+    async fn a_read_of_a_snapshot_that_was_given_up_leaves_the_backlog() {
+        ask_for_chunks((1..).take(2 * READS_MAX.get())).await;
+    }
+}
