@@ -62,6 +62,16 @@ pub(super) struct Typed {
     pub(super) archiver: Option<Arc<super::archive::Archiver>>,
 }
 
+/// Shows the archiver the keeper's catalog, unless that is still the `former` one of the view.
+#[cfg(feature = "archive")]
+fn tell_archiver(driver: &Driver<Typed>, former: Option<&Arc<Catalog>>) {
+    let catalog = driver.keeper().catalog();
+    let is_new = former.is_some_and(|former| !Arc::ptr_eq(former, catalog));
+    if is_new && let Some(archiver) = &driver.program.archiver {
+        archiver.on_catalog(catalog);
+    }
+}
+
 /// Returns the log of the catalog, and the logs whose copies on this host may serve.
 fn local_logs(driver: &Driver<Typed>) -> Vec<LocalLog> {
     let keeper = driver.keeper();
@@ -348,6 +358,8 @@ impl Program for Typed {
             view.hosts = hosts;
             std::mem::swap(&mut view.serving, &mut serving);
         });
+        #[cfg(feature = "archive")]
+        tell_archiver(driver, former.as_ref());
     }
 
     fn publish_new_logs(driver: &mut Driver<Self>, copies: &[CopyId]) {
@@ -381,5 +393,7 @@ impl Program for Typed {
             former = Some(view.set_catalog(keeper.catalog()));
             view.serving.extend(serving);
         });
+        #[cfg(feature = "archive")]
+        tell_archiver(driver, former.as_ref());
     }
 }

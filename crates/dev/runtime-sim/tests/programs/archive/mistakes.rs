@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::time::Duration;
 
 use quorate::archive::object_store::ObjectStoreExt;
 use quorate::archive::object_store::path::Path;
@@ -274,6 +275,79 @@ fn failed_replacement_does_not_mark_the_end_of_a_log() {
             Ok(())
         });
     });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn leader_that_was_paused_during_a_drop_does_not_mark_the_end_of_the_log() {
+    for policy in ["raft", "paxos", "primary-backup"] {
+        simulate(0..2, |world| {
+            let store = FaultyStore::new(0);
+            let archive = archive_in(&store);
+            start_with(world, 3, archive.clone());
+            world.on(1, async move |cluster| {
+                let spec = LogSpec::new(policy.parse()?).hosts([3, 1, 2].map(NodeId));
+                cluster.create::<List>("a", spec).await?;
+                write(&cluster, "a", [1]).await?;
+                cluster.until_archived("a").await?;
+                Ok(())
+            });
+            // An idle leader asks nobody, so it still leads after its pause.
+            world.wait(10 * SECOND);
+            world.pause(3);
+            world.wait(10 * SECOND);
+            store.faults().down_until = Duration::MAX;
+            world.on(1, async |cluster| {
+                write(&cluster, "a", [2]).await?;
+                Ok(cluster.drop("a").await?)
+            });
+            // The last write is now only in the memory of the successor.
+            world.wait(3 * SECOND);
+            for host in [1, 2] {
+                world.crash(host);
+                world.restart(host);
+            }
+            world.wait(10 * SECOND);
+            store.faults().down_until = Duration::ZERO;
+            world.heal();
+            world.wait(10 * SECOND);
+            world.on(1, async move |cluster| {
+                let restored = cluster.restore_from(&archive, Restore::log("a")).await;
+                assert_fails(restored, "choose a moment");
+                Ok(())
+            });
+        });
+    }
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn last_leader_marks_the_end_of_a_dropped_log_under_each_policy() {
+    const POLICIES: [&str; 5] = [
+        "raft",
+        "paxos/pull",
+        "primary-backup",
+        "primary-backup/push/all",
+        "primary-backup/push/one/local",
+    ];
+    for policy in POLICIES {
+        simulate(0..1, |world| {
+            let archive = archive_in(&start(world, 3, policy));
+            world.on(1, async move |cluster| {
+                write(&cluster, "a", [1, 2]).await?;
+                cluster.drop("a").await?;
+                cluster.restore_from(&archive, Restore::log("a")).await?;
+                assert_eq!(ids(&cluster, "a").await?, [1, 2], "{policy}");
+                Ok(())
+            });
+        });
+    }
 }
 
 #[test]

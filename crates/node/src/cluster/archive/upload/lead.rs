@@ -13,7 +13,7 @@ use quorate_core::{
 };
 use quorate_host::engine::ArchiveStatus;
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::tail::Tail;
 use super::uploader::PACKED_BYTES_MAX;
@@ -49,6 +49,8 @@ pub(super) struct Lead {
     state: Mutex<State>,
     /// Tells that the next upload is due earlier.
     pub(super) news: Notify,
+    /// Tells that the catalog has dropped or replaced the log.
+    pub(super) dropped: Notify,
     /// Closes when the lead ends.
     alive: watch::Receiver<()>,
     piece_bytes: u64,
@@ -159,6 +161,7 @@ impl Lead {
                 gap: None,
             }),
             news: Notify::new(),
+            dropped: Notify::new(),
             alive,
             piece_bytes: archiver.piece_bytes,
             base_upload: tokio::sync::Mutex::default(),
@@ -291,6 +294,25 @@ impl Lead {
     /// Fails if the copy no longer leads in this epoch.
     pub(super) async fn check_lasts(&self) -> Result<()> {
         self.ask(|_, _| Some(())).await
+    }
+
+    /// Returns `true` once a quorum has confirmed this lead after the drop of its log, or `false`
+    /// if the lead ends first. The copies of a dropped log run for another second.
+    ///
+    /// That this copy still leads proves nothing: its host may have been paused while a successor
+    /// took further writes.
+    pub(super) async fn outlasts_drop(&self, policy: Policy) -> bool {
+        let confirmed = async {
+            self.dropped.notified().await;
+            while self.now(policy).await.is_err() || self.check_lasts().await.is_err() {
+                sleep(RETRY_AFTER).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = confirmed => true,
+            () = self.ended() => false,
+        }
     }
 
     /// Returns the present state, or the last one of a lead that has ended.

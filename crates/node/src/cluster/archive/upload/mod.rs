@@ -28,7 +28,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use quorate_cluster::{ArchiveSettings, CopyId, Health, Keeper, LogId};
+use quorate_cluster::{ArchiveSettings, Catalog, CopyId, Health, Keeper, LogId};
 use quorate_core::{Durability, NodeId, Policy, Position, RoleKind, Timestamp};
 use quorate_host::engine::ArchiveStatus;
 use serde::{Deserialize, Serialize};
@@ -241,6 +241,17 @@ impl Archiver {
         let copies = CopyId::new(log, 0)..=CopyId::new(log, u32::MAX);
         for (_, lead) in lock(&self.leads).range(copies) {
             lead.on_request(request);
+        }
+    }
+
+    /// Tells the leads of the logs that a new catalog has dropped or replaced.
+    pub(in crate::cluster) fn on_catalog(&self, catalog: &Catalog) {
+        for (id, lead) in lock(&self.leads).iter() {
+            // An older catalog lacks a later log, too.
+            let is_known = *id != CopyId::CATALOG && id.log <= catalog.last_log;
+            if is_known && !catalog.logs.contains_key(&id.log) {
+                lead.dropped.notify_one();
+            }
         }
     }
 

@@ -137,14 +137,9 @@ pub(super) async fn run(
         sweep: JoinSet::new(),
         sweep_at: Instant::now() + first_sweep,
     };
-    // Asked at once: before a later drop, another leader may have taken writes.
-    let was_dropped = async {
-        lead.ended().await;
-        let is_gone = archiver.ask(move |keeper| !keeper.catalog().logs.contains_key(&id.log));
-        is_gone.await == Some(true)
-    };
     let work = async {
-        if let (Some(cursor), true) = tokio::join!(uploader.run(), was_dropped) {
+        let is_last = lead.outlasts_drop(log.policy);
+        if let (Some(cursor), true) = tokio::join!(uploader.run(), is_last) {
             uploader.mark_end(&cursor).await;
         }
     };
