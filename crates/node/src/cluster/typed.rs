@@ -72,6 +72,9 @@ fn tell_archiver(driver: &Driver<Typed>, former: Option<&Arc<Catalog>>) {
     }
 }
 
+#[cfg(not(feature = "archive"))]
+const fn tell_archiver(_: &Driver<Typed>, _: Option<&Arc<Catalog>>) {}
+
 /// Returns the log of the catalog, and the logs whose copies on this host may serve.
 fn local_logs(driver: &Driver<Typed>) -> Vec<LocalLog> {
     let keeper = driver.keeper();
@@ -358,7 +361,6 @@ impl Program for Typed {
             view.hosts = hosts;
             std::mem::swap(&mut view.serving, &mut serving);
         });
-        #[cfg(feature = "archive")]
         tell_archiver(driver, former.as_ref());
     }
 
@@ -393,7 +395,6 @@ impl Program for Typed {
             former = Some(view.set_catalog(keeper.catalog()));
             view.serving.extend(serving);
         });
-        #[cfg(feature = "archive")]
         tell_archiver(driver, former.as_ref());
     }
 }
