@@ -17,6 +17,8 @@ for package in "$work"/made/package/*.crate; do
     tar xmzf "$package" -C "$work"
 done
 cp "$work"/quorate-[0-9]*/examples/counter.rs "$work/program/src/main.rs"
+# Cargo warns of a dependency that the program does not name.
+echo 'use quorate_kv as _;' >>"$work/program/src/main.rs"
 cp Cargo.lock "$work/program"
 {
     printf '[package]\nname = "program"\nedition = "2024"\n[workspace]\n[profile.dev]\nlto = "off"\ndebug = "line-tables-only"\n'
