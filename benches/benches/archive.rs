@@ -7,11 +7,11 @@ mod tenant;
 
 use std::time::Duration;
 
+use quorate::TestCluster;
+use quorate::archive::Archive;
 use quorate_fixtures::tenant::Tenant;
 use quorate_load::comparison::{Comparison, Row, Unit};
 use quorate_load::manual::{against_first, publish};
-use quorate_node::TestCluster;
-use quorate_node::archive::Archive;
 
 use self::tenant::{Result, rate, small, spec};
 

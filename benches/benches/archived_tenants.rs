@@ -11,14 +11,14 @@ use std::time::{Duration, Instant};
 
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
+use quorate::archive::object_store::memory::InMemory;
+use quorate::archive::object_store::path::Path;
+use quorate::archive::object_store::{ObjectMeta, ObjectStore};
+use quorate::archive::{Archive, Offline, object_store as os};
+use quorate::{Client, Cluster, ClusterConfig, LogSpec, Queryable, TestCluster};
 use quorate_core::{ApplyContext, TypedStateMachine};
 use quorate_load::manual::{grouped, publish, rounded};
 use quorate_load::table::Table;
-use quorate_node::archive::object_store::memory::InMemory;
-use quorate_node::archive::object_store::path::Path;
-use quorate_node::archive::object_store::{self as os, ObjectMeta, ObjectStore};
-use quorate_node::archive::{Archive, Offline};
-use quorate_node::{Client, Cluster, ClusterConfig, LogSpec, Queryable, TestCluster};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 

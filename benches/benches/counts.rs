@@ -21,14 +21,15 @@ use gungraun::{
 use quorate_benches::cluster::{Tally, VOTERS};
 use quorate_core::Protocol::{self, Paxos, PrimaryBackup, Raft};
 use quorate_core::{
-    ByteBudget, Clock, Decoders, Instant, Life, Mark, NodeId, PersistedState, Policy, Replica,
-    ReplicaConfig, ReplicatedLog, Restored, RoleKind, StateMachine, Ticket, Timestamp,
+    ByteBudget, Decoder, Instant, Life, Mark, NodeId, PersistedState, Policy, ReplicatedLog,
+    RoleKind, SenderInfo, StateMachine, Ticket, Timestamp,
 };
-use quorate_host::engine::{
+use quorate_engine::{
     Answer, Driver, Engine, EngineConfig, Inputs, Io, Outgoing, Request, SnapshotTask, WriteKind,
 };
 use quorate_journal::JournalRecord;
-use quorate_switch::{SwitchableConfig, SwitchableLog, SwitchableMessage, SwitchableRecord};
+use quorate_replica::{Clock, Replica, ReplicaConfig, ReplicaEnvelope, ReplicaMessage, Restored};
+use quorate_switch::{SwitchableConfig, SwitchableLog, SwitchableMessage};
 
 const COMMITS: u64 = 1000;
 const COMMAND: Bytes = Bytes::from_static(&[7; 256]);
@@ -41,7 +42,7 @@ struct Member {
     engine: Engine<SwitchableLog, Tally>,
     inputs: Inputs<SwitchableMessage, Tally>,
     wake_at: Option<Instant>,
-    decoders: Decoders<SwitchableMessage, SwitchableRecord>,
+    decode: Decoder<(ReplicaMessage<SwitchableMessage>, SenderInfo)>,
 }
 
 impl Member {
@@ -52,7 +53,7 @@ impl Member {
         };
         let mut config = SwitchableConfig::new(policy, &VOTERS, id, LIFE);
         SwitchableLog::member_id(&mut config, id);
-        let decoders = SwitchableLog::decoders(&config);
+        let decode = SwitchableLog::message_decoder::<ReplicaEnvelope>(&config);
         let empty = PersistedState {
             records: &mut std::iter::empty(),
             durable: Mark::ZERO,
@@ -70,7 +71,7 @@ impl Member {
             engine: Engine::new(replica, Mark::ZERO, EngineConfig::new(ByteBudget::DEFAULT)),
             inputs: Inputs::default(),
             wake_at: None,
-            decoders,
+            decode,
         }
     }
 }
@@ -195,10 +196,8 @@ impl Members {
         *wake_at = engine.wake_at();
         inputs.durable = outside.written.take();
         for (to, payload) in outside.sent.drain(..) {
-            let Member {
-                inputs, decoders, ..
-            } = &mut self.all[to.get() as usize - 1];
-            let message = (decoders.message)(payload).expect("a member has encoded it");
+            let Member { inputs, decode, .. } = &mut self.all[to.get() as usize - 1];
+            let message = decode(payload).expect("a member has encoded it");
             let lane = if message.0.is_bulk() {
                 &mut inputs.entries
             } else {

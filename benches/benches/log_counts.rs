@@ -12,10 +12,10 @@ use std::process::{Command, ExitCode};
 use std::time::Duration;
 use std::{env, fs};
 
+use quorate::simulation::{Simulation, simulate};
+use quorate::{Cluster, LogSpec};
 use quorate_core::Rng;
 use quorate_fixtures::tenant::{Command as TenantCommand, Tenant};
-use quorate_node::simulation::{Simulation, simulate};
-use quorate_node::{Cluster, LogSpec};
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 use tokio::task::JoinSet;
 use tokio::time::sleep;

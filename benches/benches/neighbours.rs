@@ -8,13 +8,13 @@ use std::fmt::Display;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use quorate::{Cluster, TestCluster};
 use quorate_core::ReadLevel;
 use quorate_fixtures::tenant::{Command, Tenant};
 use quorate_load::comparison::{Comparison, Row, Unit};
 use quorate_load::manual::{publish, side_by_side};
 use quorate_load::pauses::{PauseWatch, Pauses};
 use quorate_load::table::Table;
-use quorate_node::{Cluster, TestCluster};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 

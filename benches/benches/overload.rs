@@ -8,12 +8,13 @@ mod process;
 use std::path::Path;
 use std::time::Duration;
 
+use quorate::{Client, Cluster, ClusterConfig, LogSpec};
 use quorate_benches::journal::directory;
 use quorate_core::{NodeId, Position};
 use quorate_fixtures::tenant::{Command, Tenant};
 use quorate_load::manual::{grouped, publish};
 use quorate_load::table::Table;
-use quorate_node::{Client, Cluster, ClusterConfig, LogSpec, SessionConfig};
+use quorate_node::SessionConfig;
 use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep_until};

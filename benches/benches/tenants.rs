@@ -7,13 +7,13 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use quorate::{Cluster, ClusterConfig, LogSpec};
 use quorate_benches::journal::directory;
 use quorate_benches::raw::memory;
 use quorate_core::{NodeId, Rng};
 use quorate_fixtures::tenant::{Command, Tenant};
 use quorate_load::manual::{grouped, publish, rounded};
 use quorate_load::table::Table;
-use quorate_node::{Cluster, ClusterConfig, LogSpec};
 use quorate_sqlite::{Database, Sqlite, params};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::task::JoinSet;

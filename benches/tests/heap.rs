@@ -1,9 +1,9 @@
 //! The heap of a host stays within its budget, whatever the sizes of the commands are.
 
 use peak_alloc::PeakAlloc;
+use quorate::{LogSpec, TestCluster};
 use quorate_core::ByteBudget;
 use quorate_fixtures::tenant::{Command, Tenant};
-use quorate_node::{LogSpec, TestCluster};
 use tokio::task::JoinSet;
 
 #[global_allocator]

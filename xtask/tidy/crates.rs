@@ -14,13 +14,21 @@ const PROTOCOLS_AND_KIT: Names = &["quorate-raft", "quorate-paxos", "quorate-pri
 const LOGS: Names = &["quorate-raft", "quorate-paxos", "quorate-primary-backup", "quorate-replication", "quorate-switch"];
 #[rustfmt::skip]
 const SIMULATED: Names = &[
-    "quorate-cluster", "quorate-core", "quorate-host", "quorate-journal", "quorate-raft", "quorate-paxos", "quorate-primary-backup",
-    "quorate-replication", "quorate-switch",
+    "quorate-placement", "quorate-core", "quorate-engine", "quorate-journal", "quorate-raft", "quorate-paxos", "quorate-primary-backup",
+    "quorate-replica", "quorate-replication", "quorate-switch",
 ];
 #[rustfmt::skip]
-const RUNTIME: Names = &["quorate-cluster", "quorate-core", "quorate-handoff", "quorate-host", "quorate-journal", "quorate-transport"];
+const RUNTIME: Names = &[
+    "quorate-core", "quorate-engine", "quorate-handoff", "quorate-journal", "quorate-paxos", "quorate-placement",
+    "quorate-primary-backup", "quorate-raft", "quorate-replica", "quorate-switch", "quorate-transport",
+];
 #[rustfmt::skip]
-const NODE_ON_RAFT: Names = &["quorate-cluster", "quorate-core", "quorate-node", "quorate-raft", "quorate-transport"];
+const LIBRARY: Names = &[
+    "quorate-core", "quorate-engine", "quorate-journal", "quorate-node", "quorate-paxos", "quorate-placement",
+    "quorate-primary-backup", "quorate-raft", "quorate-replica", "quorate-switch", "quorate-transport",
+];
+#[rustfmt::skip]
+const NODE_ON_RAFT: Names = &["quorate", "quorate-core", "quorate-node", "quorate-raft", "quorate-transport"];
 /// Crates that nobody embeds.
 const TOOLS: Names = &[
     "quorate-benches",
@@ -29,6 +37,7 @@ const TOOLS: Names = &[
     "quorate-lab",
     "quorate-load",
     "quorate-netsim",
+    "quorate-replica",
     "quorate-runtime-sim",
     "quorate-s3-test",
     "quorate-shard-sim",
@@ -42,9 +51,13 @@ const TOOLS: Names = &[
 fn allowed(name: &str) -> Option<(Names, Names)> {
     Some(match name {
         // It judges the records in which the engines describe their copies.
-        "quorate-cluster" => (&["quorate-core", "quorate-host"], &[]),
-        "quorate-transport" | "quorate-journal" | "quorate-test-kit" => (CORE, &[]),
-        protocol if PROTOCOLS.contains(&protocol) => (CORE, &["quorate-test-kit"]),
+        "quorate-placement" => (&["quorate-core", "quorate-engine", "quorate-replica"], &[]),
+        "quorate-replica" | "quorate-transport" | "quorate-journal" | "quorate-test-kit" => {
+            (CORE, &[])
+        }
+        protocol if PROTOCOLS.contains(&protocol) => {
+            (CORE, &["quorate-replica", "quorate-test-kit"])
+        }
         // It knows the contract only, and is tested over real logs.
         "quorate-replication" => (CORE, PROTOCOLS_AND_KIT),
         "quorate-switch" => (
@@ -55,12 +68,15 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
                 "quorate-primary-backup",
                 "quorate-replication",
             ],
-            &[],
+            &["quorate-replica"],
         ),
         // It decides for the node and for the simulator, so it knows no runtime. Its tests start real logs.
-        "quorate-host" => (&["quorate-core", "quorate-journal"], PROTOCOLS),
-        // Only the choice by a policy knows the protocols.
-        "quorate-node" => (RUNTIME, LOGS),
+        "quorate-engine" => (
+            &["quorate-core", "quorate-journal", "quorate-replica"],
+            PROTOCOLS,
+        ),
+        "quorate-node" => (RUNTIME, &[]),
+        "quorate" => (LIBRARY, &[]),
         // The simulated disk lies below the real journal, and all protocols can be run.
         "quorate-sim" => (SIMULATED, &[]),
         // Its program places shards with the planner of the server, and prints the usual tables.
@@ -68,9 +84,10 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         // It is apart from the simulator, which the tests of the server use.
         "quorate-shard-sim" => (
             &[
-                "quorate-cluster",
+                "quorate-placement",
                 "quorate-core",
                 "quorate-kv",
+                "quorate-replica",
                 "quorate-sim",
             ],
             &[],
@@ -92,10 +109,18 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         "quorate-fixtures" => (&[], NODE_ON_RAFT),
         // Its operator reads the hidden next steps, and its tests also start single nodes.
         "quorate-runtime-sim" => (
-            &["quorate", "quorate-cluster", "quorate-sqlite"],
+            &[
+                "quorate",
+                "quorate-core",
+                "quorate-journal",
+                "quorate-node",
+                "quorate-placement",
+                "quorate-sqlite",
+                "quorate-transport",
+            ],
             NODE_ON_RAFT,
         ),
-        "quorate" | "quorate-kv" | "quorate-benches" => return None,
+        "quorate-kv" | "quorate-benches" => return None,
         // Core, handoff, and every crate without a rule.
         _ => (&[], &[]),
     })
@@ -138,7 +163,7 @@ pub(crate) fn check_pure(workspace: &Workspace) -> Result<Vec<String>> {
     let mut broken = Vec::new();
     for package in &workspace.members {
         let name = package.name.as_str();
-        let pure = name == "quorate-core" || LOGS.contains(&name);
+        let pure = ["quorate-core", "quorate-replica"].contains(&name) || LOGS.contains(&name);
         for attribute in ["#![no_std]", "#![forbid(unsafe_code)]"] {
             if pure && !package.front().lines().any(|line| line.trim() == attribute) {
                 broken.push(format!("{name} does not say {attribute}"));
@@ -262,8 +287,8 @@ fn crates_meet_others_only_where_they_may() -> Result<()> {
         ("quorate-raft", "quorate-core", None, false),
         ("quorate-raft", "serde", None, false),
         ("quorate-raft", "quorate-paxos", Some("dev"), true),
-        ("quorate-node", "quorate-raft", None, true),
-        ("quorate-node", "quorate-raft", Some("dev"), false),
+        ("quorate-engine", "quorate-raft", None, true),
+        ("quorate-engine", "quorate-raft", Some("dev"), false),
         ("quorate-new", "quorate-core", None, true),
     ] {
         let package: Package = serde_json::from_value(serde_json::json!({

@@ -7,16 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate::{Client, Cluster, ClusterClient, ClusterConfig, LogSpec, PortConfig, Queryable};
 use quorate_benches::cluster::{Nodes, Service, VOTERS, closed_count};
 use quorate_benches::journal::directory;
 use quorate_benches::raw::calm;
 use quorate_benches::workloads::{Clusters, Workload};
 use quorate_core::{ApplyContext, ClusterId, Policy, TypedStateMachine};
 use quorate_load::manual::{against_first, publish};
-use quorate_node::{
-    Client, Cluster, ClusterClient, ClusterConfig, Host, HostConfig, LogConfig, LogSpec, Node,
-    PortConfig, Queryable,
-};
+use quorate_node::{Host, HostConfig, LogConfig, Node};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use quorate::{Client, LogSpec};
 use quorate_core::NodeId;
 use quorate_fixtures::tenant::{Command, Tenant};
-use quorate_node::{Client, LogSpec};
 use tokio::task::JoinSet;
 
 pub(crate) type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_core::{
-    Clock, Instant, Mark, NodeId, ReplicaMessage, ReplicatedLog, RequestError, Rng, SenderInfo,
-    Ticket, Timestamp,
+    Instant, Mark, NodeId, ReplicatedLog, RequestError, Rng, SenderInfo, Ticket, Timestamp,
 };
-use quorate_host::engine::Request;
+use quorate_engine::Request;
+use quorate_replica::{Clock, ReplicaMessage};
 
 use crate::condition::{Condition, PAYLOAD};
 use crate::link::Link;

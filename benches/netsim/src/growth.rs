@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::{NodeId, Policy, Position, Rng, RoleKind, Ticket};
-use quorate_host::engine::{Request, WriteKind};
+use quorate_engine::{Request, WriteKind};
 use quorate_kv::catalog::{Catalog, Goal, Order, Shard, ShardId};
 use quorate_kv::store::{Slots, slot_of};
 use quorate_switch::SwitchableLog;

@@ -8,7 +8,7 @@ use quorate_core::{
     Epoch, Instant, Policy, Position, Protocol, ReadLevel, ReplicatedLog, ReplicationMode, Ticket,
     WriteAck,
 };
-use quorate_host::engine::Request;
+use quorate_engine::Request;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Traffic;

@@ -4,16 +4,17 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use quorate_core::{
-    ByteBudget, Clock, ClusterId, Effect, Instant, Life, MalformedSnapshot, Mark, NodeId, Replica,
-    ReplicaMessage, ReplicatedLog, RequestError, Restored, SenderInfo, SnapshotMeta, Ticket,
+    ByteBudget, ClusterId, Instant, Life, MalformedSnapshot, Mark, NodeId, ReplicatedLog,
+    RequestError, SenderInfo, SnapshotMeta, Ticket,
 };
-use quorate_host::engine::{
+use quorate_engine::{
     Answer, Driver, Engine, EngineConfig, Inputs, Io, Notice, Outgoing, Request, SnapshotIo,
     SnapshotTask, SnapshotWorker, load_snapshot,
 };
 use quorate_journal::{
     CHUNK_BYTES, JournalConfig, JournalRecord, MemDisk, SnapshotError, SnapshotStore,
 };
+use quorate_replica::{Clock, Effect, Replica, ReplicaMessage, Restored};
 
 use crate::machine::Writes;
 

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use quorate_core::{Instant, ReplicatedLog, Ticket, WriteAck};
-use quorate_host::engine::Request;
+use quorate_engine::Request;
 
 use crate::cluster::Cluster;
 
@@ -94,8 +94,8 @@ mod tests {
     /// A dependency on the cluster would make `cargo bench` take longer to build.
     #[test]
     fn times_are_those_of_a_cluster() {
-        let thresholds = include_str!("../../../crates/cluster/src/view/thresholds.rs");
-        let follower = include_str!("../../../crates/cluster/src/keeper/follower.rs");
+        let thresholds = include_str!("../../../crates/placement/src/view/thresholds.rs");
+        let follower = include_str!("../../../crates/placement/src/keeper/follower.rs");
         for (source, name, time) in [
             (thresholds, "STALL", STALL),
             (follower, "PROMOTION_TURN", PROMOTION_TURN),

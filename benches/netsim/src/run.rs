@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_core::{
-    ByteBudget, Instant, NodeId, PersistedState, Policy, Replica, ReplicaConfig, ReplicatedLog,
-    RequestError, Rng, RoleKind, Ticket,
+    ByteBudget, Instant, NodeId, PersistedState, Policy, ReplicatedLog, RequestError, Rng,
+    RoleKind, Ticket,
 };
-use quorate_host::engine::{Request, WriteKind};
+use quorate_engine::{Request, WriteKind};
+use quorate_replica::{Replica, ReplicaConfig};
 use quorate_switch::{SwitchableConfig, SwitchableLog, SwitchableRecord};
 
 use crate::cluster::{Answer, ClientEvent, Cluster, id};

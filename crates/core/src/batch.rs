@@ -67,7 +67,7 @@ pub enum BatchKind {
     /// Commands for the state machine.
     #[default]
     Commands,
-    /// Commands for the state machine, each behind a header with its session and number. [`Replica`](crate::Replica) answers
+    /// Commands for the state machine, each behind a header with its session and number. The replica answers
     /// a repeated command without applying it again.
     Session,
     /// A [`Configuration`].
@@ -79,7 +79,8 @@ impl Batch {
     pub const BYTES_MAX: usize = u32::MAX as usize;
 
     /// First number of no-ops that prove a readmission. Commands have lower numbers.
-    pub(crate) const READMISSIONS: u64 = 1 << 62;
+    #[doc(hidden)]
+    pub const READMISSIONS: u64 = 1 << 62;
     /// First number of no-ops that record the version of commands that every member knows. Lower than the readmissions.
     const VERSIONS: u64 = 1 << 61;
     /// Number of the no-op that seals a generation.
@@ -108,7 +109,8 @@ impl Batch {
     }
 
     /// Creates a no-op that records the latest version of commands that every member knows.
-    pub(crate) fn common_version(version: u16) -> Self {
+    #[doc(hidden)]
+    pub fn common_version(version: u16) -> Self {
         Self::noop_of(CommandId {
             sequence: Self::VERSIONS | u64::from(version),
             ..CommandId::default()
@@ -131,7 +133,9 @@ impl Batch {
     }
 
     /// Returns the version in a no-op of [`Self::common_version`].
-    pub(crate) fn recorded_version(&self) -> Option<u16> {
+    #[doc(hidden)]
+    #[inline]
+    pub fn recorded_version(&self) -> Option<u16> {
         let number = self.label().sequence;
         let records = self.is_noop() && (Self::VERSIONS..Self::READMISSIONS).contains(&number);
         records.then(|| u16::try_from(number ^ Self::VERSIONS).unwrap_or(u16::MAX))
@@ -250,7 +254,9 @@ impl Batch {
     }
 
     /// Returns `true` if it has commands or calls of sessions.
-    pub(crate) fn is_of_clients(&self) -> bool {
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_of_clients(&self) -> bool {
         matches!(self.whole.kind, BatchKind::Commands | BatchKind::Session)
     }
 

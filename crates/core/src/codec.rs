@@ -103,10 +103,7 @@ pub fn encode_with_info<T: Serialize + VisitBatches>(value: &T, info: &SenderInf
 }
 
 /// Appends postcard's encoding of `value` to `bytes`.
-pub(crate) fn append<T: Serialize + ?Sized>(
-    value: &T,
-    bytes: &mut Vec<u8>,
-) -> postcard::Result<()> {
+pub fn append<T: Serialize + ?Sized>(value: &T, bytes: &mut Vec<u8>) -> postcard::Result<()> {
     postcard::serialize_with_flavor(value, Appender(bytes))
 }
 

@@ -10,10 +10,10 @@
 use alloc::vec::Vec;
 
 /// First tag that a reader must know.
-pub(crate) const REQUIRED: u8 = 128;
+pub const REQUIRED: u8 = 128;
 
 /// Appends a number.
-pub(crate) fn push(bytes: &mut Vec<u8>, tag: u8, number: u64) {
+pub fn push(bytes: &mut Vec<u8>, tag: u8, number: u64) {
     let unused = number.leading_zeros() as u8 / 8;
     let mut field = [tag, 8 - unused, 0, 0, 0, 0, 0, 0, 0, 0];
     field[2..].copy_from_slice(&number.to_le_bytes());
@@ -23,7 +23,7 @@ pub(crate) fn push(bytes: &mut Vec<u8>, tag: u8, number: u64) {
 }
 
 /// Appends a value of any length, as fields that each hold a part of it.
-pub(crate) fn push_parts(bytes: &mut Vec<u8>, tag: u8, value: &[u8]) {
+pub fn push_parts(bytes: &mut Vec<u8>, tag: u8, value: &[u8]) {
     for part in value.chunks(u8::MAX.into()) {
         bytes.extend([tag, part.len() as u8]);
         bytes.extend_from_slice(part);
@@ -31,7 +31,7 @@ pub(crate) fn push_parts(bytes: &mut Vec<u8>, tag: u8, value: &[u8]) {
 }
 
 /// Returns the value that [`push_parts`] has appended. It is empty if there is no such field.
-pub(crate) fn joined(bytes: &[u8], wanted: u8) -> Option<Vec<u8>> {
+pub fn joined(bytes: &[u8], wanted: u8) -> Option<Vec<u8>> {
     let mut value = Vec::new();
     read(bytes, |tag, part| {
         if tag == wanted {
@@ -45,10 +45,7 @@ pub(crate) fn joined(bytes: &[u8], wanted: u8) -> Option<Vec<u8>> {
 /// Passes each field up to the end of `bytes` to `take`, which returns `Some(false)` for an unknown tag.
 ///
 /// Returns `None` if a field is cut off or malformed, or if it is unknown and must be understood.
-pub(crate) fn read(
-    mut bytes: &[u8],
-    mut take: impl FnMut(u8, &[u8]) -> Option<bool>,
-) -> Option<()> {
+pub fn read(mut bytes: &[u8], mut take: impl FnMut(u8, &[u8]) -> Option<bool>) -> Option<()> {
     while let Some((&tag, rest)) = bytes.split_first() {
         let (&length, rest) = rest.split_first()?;
         let (value, rest) = rest.split_at_checked(usize::from(length))?;
@@ -61,12 +58,12 @@ pub(crate) fn read(
 }
 
 /// Skips all fields, for a value to which nothing was added yet.
-pub(crate) fn skip(bytes: &[u8]) -> Option<()> {
+pub fn skip(bytes: &[u8]) -> Option<()> {
     read(bytes, |_, _| Some(false))
 }
 
 /// Decodes a number.
-pub(crate) fn number(value: &[u8]) -> Option<u64> {
+pub fn number(value: &[u8]) -> Option<u64> {
     let append = |number: u64, byte: &u8| number << 8 | u64::from(*byte);
     let word = |bytes: &[u8; 4]| u64::from(u32::from_le_bytes(*bytes));
     match (value.first_chunk(), value.last_chunk()) {

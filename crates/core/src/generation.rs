@@ -47,7 +47,7 @@ pub struct Generation {
 
 impl Generation {
     /// Returns its first entry, which every member computes by itself.
-    pub(crate) fn first_entry(&self) -> Committed {
+    pub fn first_entry(&self) -> Committed {
         let mut body = Batch::configuration(&self.members).body().to_vec();
         self.append_to(&mut body, IN_ENTRY);
         Committed {
@@ -58,7 +58,7 @@ impl Generation {
     }
 
     /// Returns the generation that begins with this batch, if there is one.
-    pub(crate) fn begun_by(batch: &Batch) -> Option<Self> {
+    pub fn begun_by(batch: &Batch) -> Option<Self> {
         if batch.kind() != BatchKind::Configuration {
             return None;
         }
@@ -68,7 +68,7 @@ impl Generation {
     }
 
     /// Appends it as fields with this tag.
-    pub(crate) fn append_to(&self, bytes: &mut Vec<u8>, tag: u8) {
+    pub fn append_to(&self, bytes: &mut Vec<u8>, tag: u8) {
         let value = postcard::to_extend(self, Vec::new())
             .expect("a vector takes all, and these types serialize without failing");
         fields::push_parts(bytes, tag, &value);

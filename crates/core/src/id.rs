@@ -118,7 +118,9 @@ impl Serial {
     }
 
     /// Increments the counter and returns the new value.
-    pub(crate) const fn advance(&mut self) -> Self {
+    #[doc(hidden)]
+    #[inline]
+    pub const fn advance(&mut self) -> Self {
         self.number += 1;
         *self
     }

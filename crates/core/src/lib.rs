@@ -3,8 +3,6 @@
 //! - [`ReplicatedLog`]: one member's part of a replicated log. It takes [`Input`]s and returns [`Output`]s. Raft and
 //!   Multi-Paxos implement it.
 //! - [`StateMachine`]: the state that is replicated.
-//! - [`Replica`]: a log and a state machine, with client writes and reads, sessions, log time and snapshots. Drivers such as
-//!   the tokio node and the simulator run it.
 //! - Types that protocols share: [`Batch`], [`Quorum`], [`DurableQueue`], [`Window`], [`Ranges`], [`Rng`], [`Epoch`], [`Mark`], and
 //!   the codec ([`encode`], [`decode`]).
 //!
@@ -78,13 +76,16 @@ mod batch;
 mod budget;
 mod codec;
 mod configuration;
+mod digest;
 mod disk_state;
 mod durability;
 mod error_kind;
-mod fields;
+#[doc(hidden)]
+pub mod fields;
 mod founders;
 mod generation;
 mod id;
+mod last_segment;
 mod link;
 mod log;
 mod machine;
@@ -94,14 +95,16 @@ pub mod parts;
 mod policy;
 mod quorum;
 mod ranges;
-mod renamed;
-mod replica;
+mod read_level;
 mod report;
+mod request_error;
 mod rng;
 mod search;
 mod sender;
 mod session;
 mod snapshot;
+#[doc(hidden)]
+pub mod snapshot_format;
 mod time;
 mod typed;
 
@@ -114,6 +117,7 @@ pub use codec::{
     DecodeError, Encoded, VisitBatches, decode, decode_with_info, encode, encode_with_info,
 };
 pub use configuration::{AutoPromotion, Change, ChangeError, Configuration, Member, VotingRole};
+pub use digest::StateDigest;
 pub use disk_state::{DiskState, Restorer};
 pub use durability::{Durability, UnknownDurability};
 pub use error_kind::ErrorKind;
@@ -123,41 +127,29 @@ pub use generation::{Generation, RunningGeneration, Seal, SealProof, SealStatus}
 pub use id::{
     ClusterId, Epoch, Incarnation, Life, Mark, NodeId, Position, Serial, SessionId, Ticket,
 };
+pub use last_segment::LastSegment;
 pub use link::{
     ActiveMode, LinkEvent, LinkReason, LinkStatus, ReplicationMode, UnknownReplicationMode,
 };
-#[doc(hidden)]
-pub use log::Decoders;
 pub use log::{
     Appended, CommitInfo, Committed, Credit, Input, Message, Outbox, Output, PeerStatus,
     PersistedState, Record, Rejection, ReplicatedLog, RestoreError, RoleKind, Status, SurvivingLog,
 };
+#[doc(hidden)]
+pub use log::{Decoder, Envelope};
 pub use machine::{ApplyContext, Halted, MalformedSnapshot, SnapshotSource, StateMachine};
 pub use participation::{Participation, Retention};
 pub use parts::{DurableQueue, Limit, Proposals, Window};
 pub use policy::{Policy, PolicyError, Protocol};
 pub use quorum::{Quorum, QuorumError};
 pub use ranges::Ranges;
-#[allow(deprecated, reason = "former names")]
-pub use renamed::*;
-#[doc(hidden)]
-pub use replica::LastSegment;
-#[doc(hidden)]
-pub use replica::SessionLimits;
-#[doc(hidden)]
-pub use replica::joined_head;
-pub use replica::{
-    AppliedCommands, AutoPromotionProgress, Clock, ClockDifference, Effect, Effects, Event, Health,
-    HealthConfig, MemberOrder, OrderAnswer, ReadLevel, ReadOptions, ReadStamp, Replica,
-    ReplicaConfig, ReplicaMessage, RequestError, Restored, SnapshotStream, StateDigest,
-    TransferCooldown, TransferProgress, TransferReason, UnknownReadLevel,
-};
-pub use replica::{DiskSpace, SnapshotFetch};
-#[doc(hidden)]
-pub use replica::{EntryPage, EntryStamp, EntryTask, MissingEntries, StateNote, StoredCommands};
+pub use read_level::{ReadLevel, ReadOptions, ReadStamp, UnknownReadLevel};
 pub use report::{LeadershipError, Report};
+pub use request_error::RequestError;
 pub use rng::Rng;
 pub use search::partition_from_end;
+#[doc(hidden)]
+pub use sender::Relation;
 pub use sender::SenderInfo;
 pub use session::{SessionCall, SessionError};
 pub use snapshot::SnapshotMeta;
@@ -165,5 +157,3 @@ pub use time::{Instant, Timestamp};
 pub use typed::{
     Encoding, EncodingError, Serialized, TypedStateMachine, decode_command, encode_command,
 };
-#[doc(hidden)]
-pub use {replica::HostContact, sender::Relation};

@@ -19,7 +19,7 @@ use crate::{
 };
 
 pub use self::credit::{CommitInfo, Credit};
-pub use self::encoded::{Decoders, Message, Record};
+pub use self::encoded::{Decoder, Envelope, Message, Record};
 pub use self::memory::{Appended, PersistedState, RestoreError, SurvivingLog};
 pub use self::outbox::Outbox;
 pub use self::rejection::Rejection;
@@ -352,14 +352,21 @@ pub trait ReplicatedLog: Sized {
         let _ = now;
     }
 
-    /// Returns the decoders that drivers use. They can depend on a protocol that `config` names.
+    /// Returns the decoder of messages, which also reads the facts about their sender. It can depend
+    /// on a protocol that `config` names.
     #[doc(hidden)]
-    fn decoders(config: &Self::Config) -> Decoders<Self::Message, Self::Record> {
+    fn message_decoder<E: Envelope>(
+        config: &Self::Config,
+    ) -> Decoder<(E::Of<Self::Message>, SenderInfo)> {
         let _ = config;
-        Decoders {
-            message: decode_with_info,
-            record: decode,
-        }
+        decode_with_info
+    }
+
+    /// Returns the decoder of records. It can depend on a protocol that `config` names.
+    #[doc(hidden)]
+    fn record_decoder(config: &Self::Config) -> Decoder<Self::Record> {
+        let _ = config;
+        decode
     }
 
     /// Writes the generation of the newest snapshot into `config`, before the log is restored.

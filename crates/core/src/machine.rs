@@ -87,7 +87,7 @@ pub trait StateMachine: Sized + Send + 'static {
 
     /// Returns `true` if a command can make the state larger.
     ///
-    /// While [disks are full](crate::DiskSpace), such commands fail with [`RequestError::NoRoom`], so that the rest of the journal is
+    /// While disks are full, such commands fail with [`RequestError::NoRoom`], so that the rest of the journal is
     /// left to those that remove data. With the default, `false`, any command may use it up.
     fn adds_data(&self, _command: &[u8]) -> bool {
         false
@@ -255,7 +255,6 @@ pub struct ApplyContext {
 
 /// Error of a member whose state machine cannot continue ([`StateMachine::halted`]), or gives other results than on other members.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Halted {
     /// Log index of the command that the machine could not apply, or at which the state differs.
     pub position: Position,
@@ -333,7 +332,8 @@ impl SnapshotSource for Option<Bytes> {
 pub struct MalformedSnapshot(pub &'static str);
 
 impl MalformedSnapshot {
-    pub(crate) const LATER_VERSION: Self =
+    #[doc(hidden)]
+    pub const LATER_VERSION: Self =
         Self("a later version of the program wrote it: install that version");
 }
 

@@ -12,7 +12,7 @@ pub enum Retention {
     /// Nothing. If another member has met it before, everything that it confirmed then is lost.
     Nothing,
     /// Nothing, and it may have confirmed entries although the members that it reaches have never met it. Unless it
-    /// [founds](crate::Replica::found) its cluster or is its [first primary](Participation::Unproven), it has to be readmitted.
+    /// founds its cluster or is its [first primary](Participation::Unproven), it has to be readmitted.
     NothingUnlessFounder,
     /// Possibly nothing, although its disk should have kept everything: it was damaged, lost or put back to an earlier state.
     ///
@@ -23,7 +23,6 @@ pub enum Retention {
 
 /// The part that a member takes in elections and quorums.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Participation {
     /// It votes, campaigns and counts.
     #[default]

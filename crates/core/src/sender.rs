@@ -12,7 +12,6 @@ use crate::{Epoch, Life, NodeId, Position, StateDigest, Timestamp, fields};
 ///
 /// Members whose link speaks wire version 1 send none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub struct SenderInfo {
     /// Wall clock.

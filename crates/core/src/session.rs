@@ -41,7 +41,8 @@ impl SessionCall {
     /// Longest time to live of a session. Longer ones are reduced to this.
     pub const TTL_MAX: Duration = Duration::from_hours(7 * 24);
     /// Largest header in bytes: a tag and three numbers of up to ten bytes.
-    pub(crate) const HEAD_MAX: usize = 31;
+    #[doc(hidden)]
+    pub const HEAD_MAX: usize = 31;
 
     /// Creates the call that opens a session with this time to live.
     pub fn open(ttl: Duration) -> Self {
@@ -52,7 +53,9 @@ impl SessionCall {
     }
 
     /// Encodes the header into `buffer`.
-    pub(crate) fn head<'a>(&self, buffer: &'a mut [u8; Self::HEAD_MAX]) -> &'a [u8] {
+    #[doc(hidden)]
+    #[inline]
+    pub fn head<'a>(&self, buffer: &'a mut [u8; Self::HEAD_MAX]) -> &'a [u8] {
         postcard::to_slice(self, buffer).expect("the buffer holds the longest header")
     }
 

@@ -65,7 +65,7 @@ pub fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> 
 }
 
 /// Returns the earliest of these deadlines.
-pub(crate) fn earliest(deadlines: impl IntoIterator<Item = Option<Instant>>) -> Option<Instant> {
+pub fn earliest(deadlines: impl IntoIterator<Item = Option<Instant>>) -> Option<Instant> {
     let mut earliest = Earliest::NONE;
     for deadline in deadlines {
         earliest.add(deadline);
@@ -125,7 +125,7 @@ impl Timestamp {
 }
 
 /// Removes and returns the first item of a queue if it is due.
-pub(crate) fn pop_due<T>(queue: &mut VecDeque<T>, is_due: impl FnOnce(&T) -> bool) -> Option<T> {
+pub fn pop_due<T>(queue: &mut VecDeque<T>, is_due: impl FnOnce(&T) -> bool) -> Option<T> {
     queue.front().filter(|first| is_due(first))?;
     queue.pop_front()
 }

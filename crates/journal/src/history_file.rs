@@ -19,7 +19,7 @@ const HEADER: usize = 24;
 /// Largest file, in bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Durable bytes that `quorate-host` defines. A repair leaves them in place.
+/// Durable bytes that `quorate-engine` defines. A repair leaves them in place.
 #[derive(Debug)]
 pub struct HistoryFile<D: Disk> {
     disk: D,

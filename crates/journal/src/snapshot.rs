@@ -21,18 +21,18 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::{ClusterId, Epoch, Position, SnapshotMeta, joined_head};
-
-use crate::Disk;
-use file::SnapshotFile;
-use index::{Index, Kept};
-use write::Continued;
-
 pub use error::SnapshotError;
 pub use file::SnapshotChunks;
+use file::SnapshotFile;
+use index::{Index, Kept};
+use quorate_core::snapshot_format::joined_head;
+use quorate_core::{ClusterId, Epoch, Position, SnapshotMeta};
+use write::Continued;
 #[allow(deprecated, reason = "former name")]
 pub use write::Incoming;
 pub use write::{SnapshotReceiver, SnapshotWriter};
+
+use crate::Disk;
 
 /// Default size of a snapshot's chunks, in bytes.
 pub const CHUNK_BYTES: u32 = 256 << 10;

@@ -1,9 +1,8 @@
 //! Entries on disk: kept across complete snapshots, found by log index, and sent to another member.
 
 use bytes::Bytes;
-use quorate_core::{
-    Batch, CommandId, EntryPage, Epoch, Position, SnapshotMeta, VisitBatches, encode,
-};
+use quorate_core::snapshot_format::EntryPage;
+use quorate_core::{Batch, CommandId, Epoch, Position, SnapshotMeta, VisitBatches, encode};
 use quorate_journal::{MemDisk, SnapshotStore};
 use serde::Serialize;
 

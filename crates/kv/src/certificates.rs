@@ -120,7 +120,7 @@ impl InUse {
 
     /// Adds their expiries. Blocks on the disk.
     #[cfg(feature = "metrics")]
-    pub(crate) fn write(&self, metrics: &mut quorate_cluster::metrics::Metrics) {
+    pub(crate) fn write(&self, metrics: &mut quorate_placement::metrics::Metrics) {
         quorate_node::monitor::write_certificates(metrics, &self.network, self.clients.as_ref());
     }
 }

@@ -54,7 +54,7 @@ impl InUse {
 
     #[cfg(feature = "metrics")]
     #[allow(clippy::unused_self, reason = "the other version has certificates")]
-    pub(crate) const fn write(&self, _: &mut quorate_cluster::metrics::Metrics) {}
+    pub(crate) const fn write(&self, _: &mut quorate_placement::metrics::Metrics) {}
 }
 
 pub(crate) enum ToServer {}

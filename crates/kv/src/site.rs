@@ -3,8 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_cluster::metrics::{Form, Metrics, Scope};
-use quorate_cluster::{CopyId, Health};
 use quorate_core::{NodeId, StateMachine};
 use quorate_kv::KvStore;
 use quorate_kv::catalog::{Catalog, Change, ClusterCatalog, ShardId, State};
@@ -12,6 +10,8 @@ use quorate_kv::server::ServerMetrics;
 use quorate_node::monitor::{self, ALIVE_MAX, Asked, ClusterSite, HostSample, MemberProbes, Site};
 use quorate_node::tasks::{spawn, spawn_blocking};
 use quorate_node::{Host, Node};
+use quorate_placement::metrics::{Form, Metrics, Scope};
+use quorate_placement::{CopyId, Health};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, timeout, timeout_at};
 

@@ -1,12 +1,12 @@
 //! Start of the host with its first log, and the configs of all logs.
 
-use quorate_cluster::Opening;
 use quorate_core::{NodeId, Policy};
 use quorate_journal::SyncDelay;
 use quorate_kv::KvStore;
 use quorate_kv::config::{LogConfig as Protocol, Options, Settings};
 use quorate_kv::server::ClusterOptions;
 use quorate_node::{Host, HostConfig, HostError, LogConfig, Node};
+use quorate_placement::Opening;
 use quorate_switch::{SwitchableConfig, SwitchableLog};
 
 use crate::End;

@@ -63,7 +63,7 @@ async fn until_written(members: &[Member]) {
     until(|| {
         members
             .iter()
-            .all(|it| it.node.disk_space() == quorate_core::DiskSpace::default())
+            .all(|it| it.node.disk_space() == quorate_replica::DiskSpace::default())
     })
     .await;
     for member in members {

@@ -16,7 +16,6 @@ mod full_disk;
 #[cfg(feature = "server")]
 mod golden;
 mod model;
-mod old_names;
 mod replay;
 #[cfg(feature = "server")]
 mod server;

@@ -1,11 +1,12 @@
 //! Commands that are applied many at once, when a snapshot is loaded.
 
 use quorate_core::{
-    ApplyContext, Batch, BatchBuilder, CommandId, Committed, Epoch, Life, NodeId, Position,
-    Restored, Rng, StateMachine, Timestamp,
+    ApplyContext, Batch, BatchBuilder, CommandId, Committed, Epoch, Life, NodeId, Position, Rng,
+    StateMachine, Timestamp,
 };
 use quorate_kv::store::{Expiry, Raw, SetCondition, Update};
 use quorate_kv::{Command, KvStore};
+use quorate_replica::Restored;
 
 /// Returns the next command. Most only set a key, but in some parts of the log every tenth does more.
 fn draw(rng: &mut Rng, number: u64) -> Vec<u8> {

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_core::{BudgetError, ClusterId, Life, NodeId, ReplicaConfig};
-use quorate_host::Settings;
-use quorate_host::engine::RuntimeLimits;
+use quorate_core::{BudgetError, ClusterId, Life, NodeId};
+use quorate_engine::{RuntimeLimits, Settings};
 use quorate_journal::{Durability, JournalConfig, JournalError};
+use quorate_replica::ReplicaConfig;
 use quorate_transport::{Network, Timing};
 
 /// Settings of a [`Node`](crate::Node), apart from those of its log.
@@ -58,10 +58,6 @@ pub struct LinkConfig {
     /// A member that is behind must hear from newer members to learn about them.
     pub strangers_max: usize,
 }
-
-/// Former name of [`RuntimeLimits`].
-#[deprecated(note = "renamed to `RuntimeLimits`")]
-pub type Pace = RuntimeLimits;
 
 impl NodeConfig {
     /// Creates the config of member `id` of `cluster`, which writes to `data_dir` with [`Durability::Fsync`].

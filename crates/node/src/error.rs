@@ -3,7 +3,7 @@
 use std::fmt;
 
 use quorate_core::{DecodeError, MalformedSnapshot, Mark, NodeId, RestoreError, SnapshotMeta};
-use quorate_host::RecoveryError;
+use quorate_engine::RecoveryError;
 use quorate_journal::{JournalError, SnapshotError};
 use quorate_transport::BindError;
 

@@ -6,7 +6,7 @@
 //! A [`Host`] runs many logs with one directory and one port for other hosts, and repairs them.
 //! Each is a [`Node`], which can also run alone.
 //!
-//! A [`Node`] runs a [`Replica`](quorate_core::Replica) of any log, with real sockets and a real disk:
+//! A [`Node`] runs a [`Replica`](quorate_replica::Replica) of any log, with real sockets and a real disk:
 //!
 //! ```text
 //!  clients ───────► requests ──┐                      ┌──► replies
@@ -15,7 +15,7 @@
 //!  snapshot thread ► notices ──┤    (owns the replica)└──► tasks ─────► snapshot thread
 //!  clock ─────────► deadline ──┘
 //! ```
-//! The [engine](quorate_host::engine) decides the order. In each iteration, the event loop takes all inputs, reads the clock and passes both to the replica. It writes
+//! The [engine](quorate_engine::Engine) decides the order. In each iteration, the event loop takes all inputs, reads the clock and passes both to the replica. It writes
 //! records, sends messages, applies a limited amount of committed commands, answers clients, and sleeps until the next
 //! input or deadline. It blocks only to sync a small write itself, while syncs are quick
 //! ([`RuntimeLimits::sync_here_max`]). The journal has a thread, a snapshot gets one, and messages
@@ -97,47 +97,21 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 mod builder;
-#[cfg(feature = "policy")]
-mod cluster;
 mod config;
-#[cfg(feature = "embedded")]
-#[doc(hidden)]
 pub mod embedded;
 mod error;
-mod host;
-mod log;
+pub mod host;
+pub mod log;
 #[cfg(feature = "metrics")]
-#[doc(hidden)]
 pub mod monitor;
-mod offline;
-#[cfg(any(feature = "metrics", feature = "embedded"))]
-#[cfg_attr(
-    not(any(feature = "metrics", feature = "policy")),
-    allow(dead_code, reason = "only its trait is needed")
-)]
-mod readiness;
-mod remote;
+pub mod offline;
+pub mod readiness;
 mod repair;
-mod runtime;
-#[cfg(feature = "simulation")]
-pub mod simulation;
+pub mod runtime;
 
 pub use builder::NodeBuilder;
-#[cfg(feature = "archive")]
-pub use cluster::archive;
-#[cfg(feature = "policy")]
-pub use cluster::{
-    BackupInfo, Cluster, ClusterConfig, ClusterError, DiskMachine, Led, LogContext, Skip,
-    SkippedCommand, TestCluster,
-};
-#[allow(deprecated, reason = "former name")]
-pub use config::Pace;
 pub use config::{ConfigError, LinkConfig, NodeConfig};
-#[cfg(feature = "embedded")]
-#[doc(inline)]
 pub use embedded::ClusterEnd;
-#[doc(no_inline)]
-pub use error::StopReason as Stopped;
 pub use error::{LogFailure, StartError, StopReason};
 pub use host::{Host, HostConfig, HostError, HostStatus, LogConfig};
 pub use log::backup::Backup;
@@ -152,26 +126,12 @@ pub use monitor::member::{serve_metrics, serve_metrics_of_logs, serve_metrics_wi
 pub use offline::{
     StoppedLogs, StoppedMember, create_from_state, read_set_aside, read_stopped_member,
 };
-#[cfg(feature = "policy")]
-pub use quorate_cluster::{
-    Archived, Catalog, CommandLine, CopyHealth, Finding, Goal, Health, HostHealth, HostState,
-    KindHealth, Level as FindingLevel, LogHealth, LogId, LogSpec, ReadCopies,
-    Standing as CopyStanding, UnmetGoal,
-};
-pub use quorate_core::{Halted, ReadOptions, ReadStamp};
-#[doc(hidden)]
-pub use quorate_host::engine::CopyStatus;
-pub use quorate_host::engine::{JournalStatus, RuntimeLimits};
-pub use quorate_host::{
-    FoundingError, HistoryId, HistoryStatus, NoRepair, Repairs, Standing, StoredHistory,
+pub use quorate_engine::CopyStatus;
+pub use quorate_engine::{
+    FoundingError, HistoryId, HistoryStatus, JournalStatus, NoRepair, Repairs, RuntimeLimits,
+    Standing, StoredHistory,
 };
 pub use quorate_journal::Keep;
-pub use remote::feed::{Feed, FeedCursor, FeedEntry, FeedError};
-pub use remote::{
-    Client, ClientConfig, ClientError, ClusterClient, ClusterMachine, PortConfig, QueryView,
-    Queryable, Watch, serve_clients,
-};
 pub use repair::repair;
 pub use runtime::file_check::FileCheck;
-#[doc(hidden)]
 pub use runtime::{system::random, tasks};

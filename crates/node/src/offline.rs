@@ -2,8 +2,7 @@
 //!
 //! Both serve to restore a backup, and to go on after the loss of a quorum.
 
-#[cfg(feature = "policy")]
-pub(crate) mod entries;
+pub mod entries;
 mod logs;
 
 use std::path::Path;
@@ -11,14 +10,15 @@ use std::path::Path;
 use bytes::Bytes;
 use quorate_core::{
     Batch, ByteBudget, ClusterId, Committed, Configuration, Encoded, Epoch, Founders, Generation,
-    Incarnation, Instant, Mark, NodeId, PersistedState, Position, ReplicatedLog, Restored,
-    SnapshotMeta, SnapshotSource, StateMachine, Status, Timestamp, encode,
+    Incarnation, Instant, Mark, NodeId, PersistedState, Position, ReplicatedLog, SnapshotMeta,
+    SnapshotSource, StateMachine, Status, Timestamp, encode,
 };
-use quorate_host::StoredHistory;
+use quorate_engine::StoredHistory;
 use quorate_journal::{
     CHUNK_BYTES, Disk, Identity, Inspection, Journal, JournalConfig, JournalError, JournalRecord,
     Row, SegmentItem, SetAside, SnapshotStore, inspect_remains, read_payload, recorded_founders,
 };
+use quorate_replica::Restored;
 
 pub use self::logs::StoppedLogs;
 use crate::error::StartError;
@@ -140,7 +140,7 @@ impl Newest {
 type Empty<'a, S> = Box<dyn FnOnce() -> S + 'a>;
 
 /// Function that builds a state from the chunks of a snapshot.
-type Restore<'a, S> = &'a quorate_host::Restore<S>;
+type Restore<'a, S> = &'a quorate_engine::Restore<S>;
 
 /// Function that restores a log from its records.
 type OpenLog<'a> =
@@ -151,7 +151,6 @@ trait Entries {
     fn status(&self) -> Status;
     fn configuration(&self) -> &Configuration;
     fn held(&self, at: Position, bytes_max: u64) -> Option<(Epoch, Batch)>;
-    #[cfg(feature = "policy")]
     fn ballot_at(&self, at: Position) -> Option<Epoch>;
 }
 
@@ -168,7 +167,6 @@ impl<L: ReplicatedLog> Entries for L {
         ReplicatedLog::held(self, at, bytes_max)
     }
 
-    #[cfg(feature = "policy")]
     fn ballot_at(&self, at: Position) -> Option<Epoch> {
         ReplicatedLog::ballot_at(self, at)
     }
@@ -302,7 +300,7 @@ fn restore<'a, L: ReplicatedLog + 'a, R>(
     if let Some(generation) = &generation {
         L::set_generation(&mut config, generation);
     }
-    let decode = L::decoders(&config).record;
+    let decode = L::record_decoder(&config);
     let shown = || dir.display().to_string();
     let mut failed = None;
     let mut records = all.iter().map_while(|&(mark, ref record)| {

@@ -1,10 +1,10 @@
-//! Probe that shows the rule for readiness the logs of this host. `quorate-cluster` has the rule.
+//! Probe that shows the rule for readiness the logs of this host. `quorate-placement` has the rule.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_cluster::{CopyReadiness, Excuse, LogState, Recovery};
 use quorate_core::{Incarnation, Life, ReadLevel, StateMachine};
+use quorate_placement::{CopyReadiness, Excuse, LogState, Recovery};
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
@@ -15,7 +15,7 @@ use crate::log::node::Node;
 const READ_WAIT: Duration = Duration::from_millis(200);
 
 /// A [`Node`] without its type, as far as a probe needs it.
-pub(crate) trait Probed: Send + Sync {
+pub trait Probed: Send + Sync {
     fn present_start(&self) -> (Incarnation, Life);
     /// Begins a linearizable read. The task tells whether it has succeeded.
     fn begin_read(&self) -> JoinHandle<bool>;
@@ -40,7 +40,7 @@ impl<S: StateMachine> Probed for Node<S> {
 
 /// Progress of the logs of a host since their starts, by name.
 #[derive(Default)]
-pub(crate) struct Readiness(Mutex<BTreeMap<String, Progress>>);
+pub struct Readiness(Mutex<BTreeMap<String, Progress>>);
 
 struct Progress {
     start: (Incarnation, Life),
@@ -52,7 +52,7 @@ struct Progress {
 impl Readiness {
     /// Fails with the reason if a host is not ready. Each log has a name, and a member if it runs.
     /// `excuse` takes its place in the list.
-    pub(crate) async fn check(
+    pub async fn check(
         &self,
         logs: &[(&str, Option<&dyn Probed>)],
         excuse: impl Fn(usize) -> Excuse,

@@ -1,6 +1,6 @@
 //! Repair of a member whose data is damaged or lost.
 
-use quorate_host::Failure;
+use quorate_engine::Failure;
 use quorate_journal::{JournalError, Keep, MemDisk};
 
 use crate::config::NodeConfig;
@@ -31,7 +31,7 @@ pub fn repair(config: &NodeConfig, keep: Keep) -> Result<usize, JournalError> {
     } else {
         AnyDisk::new(MemDisk::new())
     };
-    quorate_host::repair(&disk, &settings, environment, keep)
+    quorate_engine::repair(&disk, &settings, environment, keep)
 }
 
 impl StartError {

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    ApplyContext, Clock, Effect, Event, Input, Instant, Life, MalformedSnapshot, Mark, NodeId,
-    Outbox, Output, Participation, Replica, ReplicaConfig, ReplicaMessage, ReplicatedLog, Restored,
-    RoleKind, SnapshotSource, StateMachine, Ticket, Timestamp,
+    ApplyContext, Input, Instant, Life, MalformedSnapshot, Mark, NodeId, Outbox, Output,
+    Participation, ReplicatedLog, RoleKind, SnapshotSource, StateMachine, Ticket, Timestamp,
 };
 use quorate_primary_backup::{Message, Point, PrimaryBackup, PrimaryBackupConfig, appoint};
+use quorate_replica::{Clock, Effect, Event, Replica, ReplicaConfig, ReplicaMessage, Restored};
 use quorate_test_kit as kit;
 
 struct Empty;

@@ -21,8 +21,7 @@
 //! # Example: a replicated counter
 //!
 //! This program runs three hosts in one process, and stops one of them:
-#![cfg_attr(feature = "policy", doc = "```")]
-#![cfg_attr(not(feature = "policy"), doc = "```ignore")]
+//! ```
 #![doc = include_str!("../examples/counter.rs")]
 //! ```
 //!
@@ -48,7 +47,7 @@
 //! | choose how entries reach the other members | `replication` | `replication` | `quorate-replication` |
 //! | run logs in a program | [`node`] | `node` | `quorate-node` |
 //! | choose their protocols at run time, or let a [`Cluster`] place them | [`node`] | `policy` | `quorate-node` |
-//! | read the catalog of a cluster | [`cluster`] | `policy` | `quorate-cluster` |
+//! | read the catalog of a cluster | [`cluster`] | `policy` | `quorate-placement` |
 //! | restore any moment, from S3 or a directory | `archive` | `archive` | `quorate-node` |
 //! | test your program under faults, from a seed | `simulation` | `simulation` | `quorate-node` |
 //! | serve its metrics to Prometheus | [`node`] | `metrics` | `quorate-node` |
@@ -60,62 +59,47 @@
 //! `node` and `policy`, and with it all protocols, are enabled by default. This crate only
 //! re-exports the others, which can also be used directly. What these pages do not show is
 //! internal, and may change in any release.
-#![cfg_attr(
-    not(feature = "policy"),
-    allow(
-        rustdoc::broken_intra_doc_links,
-        reason = "this page links to the default features"
-    )
-)]
 #![forbid(unsafe_code)]
+// `clippy.toml` lists the ways around the seams of the simulation.
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
-#[cfg(feature = "policy")]
-pub use quorate_cluster as cluster;
-pub use quorate_core as core;
-#[cfg(feature = "node")]
-pub use quorate_journal as journal;
-#[cfg(feature = "kv-store")]
-pub use quorate_kv as kv;
-#[cfg(feature = "node")]
-pub use quorate_node as node;
-#[cfg(feature = "archive")]
-pub use quorate_node::archive;
+mod cluster;
+pub mod core;
+pub mod node;
+mod remote;
 #[cfg(feature = "simulation")]
-pub use quorate_node::simulation;
-#[cfg(feature = "paxos")]
-pub use quorate_paxos as paxos;
-#[cfg(feature = "primary-backup")]
-pub use quorate_primary_backup as primary_backup;
-#[cfg(feature = "raft")]
-pub use quorate_raft as raft;
-#[cfg(feature = "replication")]
-pub use quorate_replication as replication;
-#[cfg(feature = "node")]
-pub use quorate_transport as transport;
+pub mod simulation;
 
 pub use quorate_core::{
     ApplyContext, Change, ClusterId, DiskState, Durability, Encoding, EncodingError, ErrorKind,
-    MalformedSnapshot, Member, NodeId, Policy, Position, ReadLevel, ReadOptions, RequestError,
-    Restorer, RoleKind, SnapshotSource, StateMachine, Timestamp, TypedStateMachine, decode_command,
-    encode_command,
+    MalformedSnapshot, Member, NodeId, Policy, Position, Protocol, ReadLevel, ReadOptions,
+    ReadStamp, ReplicationMode, RequestError, Restorer, RoleKind, SnapshotSource, StateMachine,
+    Timestamp, TypedStateMachine, decode_command, encode_command,
 };
-#[cfg(feature = "node")]
 pub use quorate_node::{
-    Applied, Client, ClientConfig, ClientError, ClusterClient, ClusterMachine, Feed, FeedCursor,
-    FeedEntry, FeedError, Host, HostConfig, HostError, LogConfig, Node, NodeConfig, OrderError,
-    PortConfig, QueryView, Queryable, Session, SessionConfig, StopReason, Watch, serve_clients,
+    Applied, ClusterEnd, HistoryId, Host, HostConfig, HostError, LogConfig, Node, NodeConfig,
+    OrderError, Session, SessionConfig, StopReason, random,
 };
-#[cfg(feature = "policy")]
-pub use quorate_node::{
-    BackupInfo, Cluster, ClusterConfig, ClusterEnd, ClusterError, CommandLine, CopyHealth,
-    CopyStanding, DiskMachine, Finding, FindingLevel, Health, HostHealth, KindHealth, Led,
-    LogContext, LogHealth, LogSpec, ReadCopies, Skip, SkippedCommand, TestCluster,
-};
-#[cfg(feature = "paxos")]
 pub use quorate_paxos::{Paxos, PaxosConfig};
-#[cfg(feature = "primary-backup")]
+pub use quorate_placement::{
+    Catalog, ChangeState, CommandLine, CopyHealth, Finding, Goal, Health, HostHealth, HostState,
+    KindHealth, Level as FindingLevel, Log as CatalogLog, LogHealth, LogId, LogSpec, ReadCopies,
+    Standing as CopyStanding,
+};
 pub use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
-#[cfg(feature = "raft")]
 pub use quorate_raft::{Raft, RaftConfig};
 #[cfg(feature = "tls")]
 pub use quorate_transport::{ClientTls, TlsFiles};
+pub use quorate_transport::{Faults, LinkFault, TrafficDirection};
+
+#[cfg(feature = "archive")]
+pub use self::cluster::archive;
+pub use self::cluster::{
+    BackupInfo, Cluster, ClusterConfig, ClusterError, DiskMachine, Led, LogContext, Skip,
+    SkippedCommand, TestCluster,
+};
+pub use self::remote::feed::{Feed, FeedCursor, FeedEntry, FeedError};
+pub use self::remote::{
+    Client, ClientConfig, ClientError, ClusterClient, ClusterMachine, PortConfig, QueryView,
+    Queryable, Watch, serve_clients,
+};

@@ -7,7 +7,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, ExitCode, Stdio};
 
-use quorate::core::encode_command;
+use quorate::encode_command;
 
 #[path = "../examples/client.rs"]
 mod client;

@@ -7,7 +7,7 @@
 //! Their speed is measured by the bodies that they were sent. A member without a measurement gets one body in addition,
 //! and so does a slow one from time to time. No member has to fetch from one that is much slower than itself.
 
-use quorate_core::{Flow, Instant, NodeId, Position, ReplicatedLog};
+use quorate_core::{ActiveMode, Instant, NodeId, Position, ReplicatedLog};
 use smallvec::SmallVec;
 
 use crate::linked::{Linked, Peer};
@@ -41,7 +41,8 @@ impl<L: ReplicatedLog> Linked<L> {
         let members = self.log.configuration();
         let pushed = |peer: &&Peer<_>| {
             // Only voters count for a commit.
-            members.votes(peer.id) && matches!(peer.sender.flow(), Flow::Push | Flow::Mixed)
+            members.votes(peer.id)
+                && matches!(peer.sender.flow(), ActiveMode::Push | ActiveMode::Mixed)
         };
         let pushed = self.peers.iter().filter(pushed);
         let candidate = |peer: &Peer<_>| {

@@ -1,6 +1,7 @@
 //! Clocks of members.
 
-use quorate_core::{Clock, Instant, Timestamp};
+use quorate_core::{Instant, Timestamp};
+use quorate_replica::Clock;
 
 use crate::Moment;
 

@@ -10,7 +10,7 @@ use std::io::{self, IoSlice};
 use std::rc::Rc;
 
 use quorate_core::Rng;
-use quorate_host::LogDisk;
+use quorate_engine::LogDisk;
 use quorate_journal::{Disk, DiskFault, DiskFile, MemDisk, MemFile, UnsyncedPart};
 
 use decay::WriteHistory;

@@ -17,7 +17,7 @@
 //! Retransmissions are not needed, because every message can arrive late anyway.
 //!
 //! Each [`Rule`] has bounds that add a read, a lost disk, a change of members or unequal quorums.
-//! Every member runs a [`Replica`](quorate_core::Replica) if the rule is in there. These bounds
+//! Every member runs a [`Replica`](quorate_replica::Replica) if the rule is in there. These bounds
 //! check more:
 //! - A read sees all that any member had committed before the read began.
 //! - The votes of a lost disk still count. Those of its successor count unless they break its

@@ -1,7 +1,7 @@
 //! Deterministic simulator for replicated logs.
 //!
 //! Networks, disks, clocks and processes fail, and independent checkers verify all invariants. The simulator runs the
-//! production code: the [`Engine`](quorate_host::engine::Engine) with any [`ReplicatedLog`](quorate_core::ReplicatedLog), the journal
+//! production code: the [`Engine`](quorate_engine::Engine) with any [`ReplicatedLog`](quorate_core::ReplicatedLog), the journal
 //! and the snapshot store of `quorate-journal` on a simulated [`Disk`](quorate_journal::Disk), and the codec for every
 //! message and record. Time is virtual, and no threads, clocks or async runtimes are involved, so a seed gives the same run
 //! everywhere.

@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 
 use quorate_core::{
-    ByteBudget, Committed, Configuration, Decoders, Founders, Generation, Input, Instant, Mark,
-    NodeId, Outbox, Output, PersistedState, Position, ReplicatedLog, RestoreError,
-    RunningGeneration, SnapshotMeta, SurvivingLog, forward_log,
+    ByteBudget, Committed, Configuration, Decoder, Envelope, Founders, Generation, Input, Instant,
+    Mark, NodeId, Outbox, Output, PersistedState, Position, ReplicatedLog, RestoreError,
+    RunningGeneration, SenderInfo, SnapshotMeta, SurvivingLog, forward_log,
 };
 
 /// A log with its new commits. Each commit has the number of records written before it.
@@ -79,8 +79,14 @@ impl<L: ReplicatedLog> ReplicatedLog for TappedLog<L> {
         self.log.elects()
     }
 
-    fn decoders(config: &L::Config) -> Decoders<L::Message, L::Record> {
-        L::decoders(config)
+    fn message_decoder<E: Envelope>(
+        config: &L::Config,
+    ) -> Decoder<(E::Of<L::Message>, SenderInfo)> {
+        L::message_decoder::<E>(config)
+    }
+
+    fn record_decoder(config: &L::Config) -> Decoder<L::Record> {
+        L::record_decoder(config)
     }
 
     fn set_generation(config: &mut L::Config, generation: &Generation) {

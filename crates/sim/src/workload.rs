@@ -44,7 +44,7 @@ pub trait Workload {
     fn machine(&self) -> Self::Machine;
 
     /// Returns the number of programs. With more than one, members begin with the first and get the others one by one, and the
-    /// [version is switched](quorate_core::Replica::switch_version). `tests/upgrade.rs` is an example.
+    /// [version is switched](quorate_replica::Replica::switch_version). `tests/upgrade.rs` is an example.
     fn programs(&self) -> u16 {
         1
     }

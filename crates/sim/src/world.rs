@@ -1,8 +1,8 @@
 //! The simulated world and its event loop.
 //!
-//! A world has hosts, a host has logs, and a log is an [`Engine`](quorate_host::engine::Engine)
+//! A world has hosts, a host has logs, and a log is an [`Engine`](quorate_engine::Engine)
 //! behind a trait object. So only `engine.rs` is compiled for each protocol. All decisions are those
-//! of `quorate-host`: the files here do what the tasks and threads of `quorate-node` do around them,
+//! of `quorate-engine`: the files here do what the tasks and threads of `quorate-node` do around them,
 //! inject faults, and check the results.
 //!
 //! | file | content |
@@ -46,7 +46,7 @@ use std::ops::{Index, IndexMut};
 use std::time::Duration;
 
 use quorate_core::{NodeId, RequestError, Rng};
-use quorate_host::engine::SnapshotTask;
+use quorate_engine::SnapshotTask;
 
 use self::checks::LargeState;
 use self::cluster::KeeperEvent;

@@ -131,5 +131,5 @@ fn pause(last_attempt: Duration, attempts: u32) -> Duration {
     let longest = last_attempt
         .saturating_mul(attempts * attempts)
         .min(PAUSE_MAX);
-    longest / 256 * u32::from(quorate::node::random() as u8)
+    longest / 256 * u32::from(quorate::random() as u8)
 }

@@ -7,8 +7,8 @@ use alloc::boxed::Box;
 
 use bytes::Bytes;
 use quorate_core::{
-    Appended, Batch, CommitInfo, DecodeError, Decoders, Message, Position, Record, ReplicaMessage,
-    SenderInfo, VisitBatches, decode, decode_into_info, decode_with_info,
+    Appended, Batch, CommitInfo, DecodeError, Envelope, Message, Position, Record, SenderInfo,
+    VisitBatches, decode, decode_into_info, decode_with_info,
 };
 use quorate_replication::Frame;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -20,8 +20,6 @@ use crate::protocols::Switchable;
 const MARKER: [u8; 2] = [0x80, 0];
 /// Offset of a record in its payload, behind the length of the header.
 const RECORD_OFFSET: usize = 4;
-/// First byte of [`ReplicaMessage::Log`].
-const OF_LOG: u8 = 0;
 
 /// Value of one of the protocols.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -87,27 +85,23 @@ impl<'de, R: Deserialize<'de>, P: Deserialize<'de>, B: Deserialize<'de>> Deseria
     }
 }
 
-/// Returns the decoders for a log whose first generation has the protocol `First`.
-pub(crate) fn decoders<First: Switchable>() -> Decoders<SwitchableMessage, SwitchableRecord> {
-    Decoders {
-        message: decode_message::<First>,
-        record: decode_record::<First>,
-    }
-}
-
-fn decode_message<First: Switchable>(
+/// Decodes a message of a log whose first generation has the protocol `First`.
+pub(crate) fn decode_message<First: Switchable, E: Envelope>(
     payload: Bytes,
-) -> Result<(ReplicaMessage<SwitchableMessage>, SenderInfo), DecodeError> {
-    if matches!(payload.get(RECORD_OFFSET..), Some([OF_LOG, rest @ ..]) if rest.starts_with(&MARKER))
-    {
+) -> Result<(E::Of<SwitchableMessage>, SenderInfo), DecodeError> {
+    let of_log = payload.get(RECORD_OFFSET..).and_then(E::of_log);
+    if of_log.is_some_and(|message| message.starts_with(&MARKER)) {
         return decode_with_info(payload);
     }
     let mut info = SenderInfo::default();
-    let message = decode_into_info::<ReplicaMessage<_>>(payload, &mut info)?;
-    Ok((message.map(|frame| First::tag_message(0, frame)), info))
+    let message = decode_into_info(payload, &mut info)?;
+    Ok((E::map(message, |frame| First::tag_message(0, frame)), info))
 }
 
-fn decode_record<First: Switchable>(payload: Bytes) -> Result<SwitchableRecord, DecodeError> {
+/// Decodes a record of a log whose first generation has the protocol `First`.
+pub(crate) fn decode_record<First: Switchable>(
+    payload: Bytes,
+) -> Result<SwitchableRecord, DecodeError> {
     if payload
         .get(RECORD_OFFSET..)
         .is_some_and(|rest| rest.starts_with(&MARKER))

@@ -5,17 +5,17 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use quorate_core::{
-    Batch, ByteBudget, Committed, Configuration, Decoders, Epoch, Founders, Generation, Input,
-    Instant, LinkStatus, Mark, NodeId, Outbox, Output, Participation, PeerStatus, PersistedState,
-    Position, Protocol, Rejection, ReplicatedLog, RestoreError, RoleKind, RunningGeneration,
-    SenderInfo, SnapshotMeta, Status, SurvivingLog, WriteAck,
+    Batch, ByteBudget, Committed, Configuration, Decoder, Envelope, Epoch, Founders, Generation,
+    Input, Instant, LinkStatus, Mark, NodeId, Outbox, Output, Participation, PeerStatus,
+    PersistedState, Position, Protocol, Rejection, ReplicatedLog, RestoreError, RoleKind,
+    RunningGeneration, SenderInfo, SnapshotMeta, Status, SurvivingLog, WriteAck,
 };
 use quorate_paxos::Paxos;
 use quorate_primary_backup::PrimaryBackup;
 use quorate_raft::Raft;
 use quorate_replication::Linked;
 
-use crate::encoding::{any, decoders};
+use crate::encoding::{any, decode_message, decode_record};
 use crate::protocols::{Entrance, Switchable};
 use crate::{OfProtocol, SwitchableConfig, SwitchableMessage, SwitchableRecord};
 
@@ -258,8 +258,14 @@ impl ReplicatedLog for SwitchableLog {
         })
     }
 
-    fn decoders(config: &SwitchableConfig) -> Decoders<SwitchableMessage, SwitchableRecord> {
-        with_type!(config.first, P => decoders::<P>())
+    fn message_decoder<E: Envelope>(
+        config: &SwitchableConfig,
+    ) -> Decoder<(E::Of<SwitchableMessage>, SenderInfo)> {
+        with_type!(config.first, P => decode_message::<P, E>)
+    }
+
+    fn record_decoder(config: &SwitchableConfig) -> Decoder<SwitchableRecord> {
+        with_type!(config.first, P => decode_record::<P>)
     }
 
     fn set_generation(config: &mut SwitchableConfig, generation: &Generation) {

@@ -4,12 +4,12 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use quorate_core::{
-    ApplyContext, Clock, Configuration, Effect, Epoch, Generation, Input, Instant, Life, Mark,
-    NodeId, Outbox, Output, Participation, PersistedState, Policy, Position, Protocol, Replica,
-    ReplicaConfig, ReplicaMessage, ReplicatedLog, RestoreError, Restored, RoleKind, Seal,
-    SenderInfo, Serial, SnapshotMeta, Ticket, Timestamp, TypedStateMachine, encode,
+    ApplyContext, Configuration, Epoch, Generation, Input, Instant, Life, Mark, NodeId, Outbox,
+    Output, Participation, PersistedState, Policy, Position, Protocol, ReplicatedLog, RestoreError,
+    RoleKind, Seal, SenderInfo, Serial, SnapshotMeta, Ticket, Timestamp, TypedStateMachine, encode,
 };
 use quorate_raft::{Point, Raft, Record, Term};
+use quorate_replica::{Clock, Effect, Replica, ReplicaConfig, ReplicaMessage, Restored};
 
 use crate::protocols::Switchable;
 use crate::{SwitchableConfig, SwitchableLog, SwitchableMessage, SwitchableRecord};
@@ -103,21 +103,20 @@ fn sent(
 /// All later versions must read these.
 #[test]
 fn records_and_messages_have_these_bytes() {
-    let decoders = SwitchableLog::decoders(&config(1, 1));
+    let decode_message =
+        SwitchableLog::message_decoder::<quorate_replica::ReplicaEnvelope>(&config(1, 1));
+    let decode_record = SwitchableLog::record_decoder(&config(1, 1));
     let [first, later] = [0, 5].map(|number| encode(&Raft::tag_record(number, VOTE)).to_bytes());
     assert_eq!(first, encode(&VOTE).to_bytes());
     assert_eq!(later[4..], [b"\x80\0\x05\0", &first[4..]].concat());
     for (bytes, number) in [(first, 0), (later, 5)] {
-        assert_eq!(
-            (decoders.record)(bytes).expect("a record").generation,
-            number
-        );
+        assert_eq!(decode_record(bytes).expect("a record").generation, number);
     }
 
     let message = sent(&mut in_generation(config(1, 1), 5), Input::Tick, 2).remove(0);
     let bytes = encode(&ReplicaMessage::Log(message)).to_bytes();
     assert_eq!(&bytes[4..9], b"\0\x80\0\x05\x02");
-    let (decoded, _) = (decoders.message)(bytes.clone()).expect("a message");
+    let (decoded, _) = decode_message(bytes.clone()).expect("a message");
     assert_eq!(encode(&decoded).to_bytes(), bytes);
 }
 

@@ -274,7 +274,7 @@ mod tests {
     #[test]
     fn the_simulators_have_each_invariant_that_may_stay_open() -> Result<()> {
         let mut source = String::new();
-        for folder in ["sim/src", "dev", "node/src/simulation"] {
+        for folder in ["sim/src", "dev", "quorate/src/simulation"] {
             for file in source_files(&root().join("crates").join(folder))? {
                 source += &fs::read_to_string(file)?;
             }

@@ -150,7 +150,7 @@ fn pages() -> Result<[Step; 3]> {
         )?,
         page(
             "page-cluster",
-            "crates/node/tests/browser/run.sh",
+            "crates/quorate/tests/browser/run.sh",
             "examples/heal",
         )?,
     ];

@@ -4,8 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use quorate::node::Goal;
-use quorate::{ClusterError, FindingLevel, Health, LogHealth, NodeId};
+use quorate::{ClusterError, FindingLevel, Goal, Health, LogHealth, NodeId};
 use tokio::time::{sleep, timeout};
 
 use super::session::Session;

@@ -3,8 +3,7 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use quorate::node::HostState;
-use quorate::{Health, HostHealth, LogHealth, LogSpec, NodeId, Policy, Position};
+use quorate::{Health, HostHealth, HostState, LogHealth, LogSpec, NodeId, Policy, Position};
 
 use super::looks::Awaited;
 use super::session::Session;

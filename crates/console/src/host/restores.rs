@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate::archive::{self, Archive, ArchiveError, Moment};
-use quorate::node::HostState;
-use quorate::{Cluster, LogHealth, LogSpec, Position};
+use quorate::{Cluster, HostState, LogHealth, LogSpec, Position};
 
 use super::session::Session;
 use crate::arguments::{Goals, Restore, Source};

@@ -3,8 +3,7 @@
 use std::collections::HashMap;
 use std::fmt::Write;
 
-use quorate::node::LogId;
-use quorate::{Finding, FindingLevel, Health, NodeId};
+use quorate::{Finding, FindingLevel, Health, LogId, NodeId};
 use serde::Serialize;
 
 use super::looks::hosts_table;

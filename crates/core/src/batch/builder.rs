@@ -38,7 +38,9 @@ impl BatchBuilder {
     }
 
     /// Appends one command that is given in two parts.
-    pub(crate) fn push_parts(&mut self, head: &[u8], rest: &[u8]) {
+    #[doc(hidden)]
+    #[inline]
+    pub fn push_parts(&mut self, head: &[u8], rest: &[u8]) {
         let room = self.body.capacity() - self.body.len();
         let bytes = head.len() + rest.len();
         if room < bytes {

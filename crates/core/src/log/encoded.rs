@@ -8,17 +8,26 @@ use serde::de::DeserializeOwned;
 
 use super::credit::CommitInfo;
 use super::memory::Appended;
-use crate::{DecodeError, Position, ReplicaMessage, SenderInfo, VisitBatches};
+use crate::{DecodeError, Position, VisitBatches};
 
-type Decode<T> = fn(Bytes) -> Result<T, DecodeError>;
+/// Function that decodes a message or a record.
+pub type Decoder<T> = fn(Bytes) -> Result<T, DecodeError>;
 
-/// Functions that decode the messages and the records of a log.
-#[derive(Debug)]
-pub struct Decoders<M, R> {
-    /// Decodes a message, with the facts about its sender.
-    pub message: Decode<(ReplicaMessage<M>, SenderInfo)>,
-    /// Decodes a record.
-    pub record: Decode<R>,
+/// The messages that members exchange: those of a log, and others that its driver adds.
+///
+/// It lets a log choose the decoder of its own messages without knowing the others.
+pub trait Envelope {
+    /// Any message between members whose log has the messages `M`.
+    type Of<M: Message>: DeserializeOwned + VisitBatches;
+
+    /// Returns the encoded message of the log, if the encoded `header` holds one.
+    fn of_log(header: &[u8]) -> Option<&[u8]>;
+
+    /// Converts a message of the log, and keeps any other.
+    fn map<M: Message, N: Message>(
+        message: Self::Of<M>,
+        convert: impl FnOnce(M) -> N,
+    ) -> Self::Of<N>;
 }
 
 /// A message between members.

@@ -43,8 +43,10 @@ pub struct SurvivingLog {
 /// Consecutive entries, and the one before them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Appended {
-    pub(crate) after: (Position, Epoch),
-    pub(crate) runs: Vec<(Epoch, Batch)>,
+    #[doc(hidden)]
+    pub after: (Position, Epoch),
+    #[doc(hidden)]
+    pub runs: Vec<(Epoch, Batch)>,
 }
 
 impl Appended {

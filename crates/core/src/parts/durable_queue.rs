@@ -86,12 +86,4 @@ mod tests {
         queue.hold(Mark(2), ());
         queue.hold(Mark(1), ());
     }
-
-    #[test]
-    #[allow(deprecated)]
-    fn programs_may_use_the_old_name() {
-        let mut queue = crate::Gate::new(Mark(1));
-        queue.hold(Mark(1), 7);
-        assert_eq!(queue.pop(), Some(7));
-    }
 }

@@ -41,6 +41,7 @@ pub use round_trip::RoundTrips;
 pub use send_credit::SendCredit;
 pub use window::{Limit, Window};
 
-#[doc(hidden)]
-pub use crate::time::Earliest;
-pub use crate::time::earlier;
+pub use crate::codec::append;
+pub use crate::digest::mix;
+pub use crate::time::{Earliest, earlier, earliest, pop_due};
+pub use crate::typed::encoding::{marked_cbor, switch_to};

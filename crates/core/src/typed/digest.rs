@@ -5,7 +5,7 @@ use postcard::serialize_with_flavor;
 use serde::Serialize;
 
 use super::encoding::to_cbor;
-use crate::replica::mix;
+use crate::digest::mix;
 
 pub(super) fn of<T: Serialize>(state: &T) -> u64 {
     // postcard comes first in any encoding, so that members agree while they change it.

@@ -234,7 +234,7 @@ fn whole<T>(value: T, rest: &[u8]) -> Result<T, String> {
 }
 
 /// Decodes `bytes` if they are CBOR behind its marker.
-pub(crate) fn marked_cbor<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+pub fn marked_cbor<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     from_cbor(bytes.strip_prefix(CBOR)?).ok()
 }
 
@@ -256,7 +256,7 @@ pub fn decode_command<C: DeserializeOwned>(command: &[u8]) -> Option<C> {
 
 /// Returns the log entry that switches to `version`. It is a command, because programs that do not
 /// know switches would skip any other kind of entry.
-pub(crate) fn switch_to(version: u16) -> Bytes {
+pub fn switch_to(version: u16) -> Bytes {
     [&SWITCH[..], &version.to_le_bytes()].concat().into()
 }
 

@@ -2,7 +2,7 @@
 
 use serde::ser::{self, Serialize, Serializer};
 
-use crate::replica::mix;
+use crate::digest::mix;
 
 /// Hash of everything that a value shows to serde. It ignores the order within maps and sequences,
 /// which differs between equal hash tables.

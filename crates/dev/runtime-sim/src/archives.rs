@@ -7,10 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::archive::{Archive, ArchiveError, Moment, Offline, Span};
-use quorate::core::{Timestamp, decode_command};
 use quorate::simulation::internals::{reach, root, wall_time};
 use quorate::simulation::{Outcome, elapsed};
-use quorate::{Cluster, Position};
+use quorate::{Cluster, Position, Timestamp, decode_command};
 use quorate_runtime_sim::list::List;
 use quorate_runtime_sim::store::FaultyStore;
 use tokio::time::sleep;

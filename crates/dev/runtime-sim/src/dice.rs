@@ -5,8 +5,8 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate::Policy;
-use quorate::core::{Protocol, ReplicationMode, Rng};
+use quorate::{Policy, Protocol, ReplicationMode};
+use quorate_core::Rng;
 use tokio::time::{sleep, timeout};
 
 /// Longest time for which a client does nothing.

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use quorate::core::{EncodingError, MalformedSnapshot, Timestamp};
-use quorate::{ApplyContext, Queryable, TypedStateMachine, decode_command};
+use quorate::{
+    ApplyContext, EncodingError, MalformedSnapshot, Queryable, Timestamp, TypedStateMachine,
+    decode_command,
+};
 use serde::{Deserialize, Serialize};
 
 /// The end of each lease, by its id.

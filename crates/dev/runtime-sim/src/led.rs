@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use quorate::node::HistoryId;
 use quorate::simulation::Outcome;
-use quorate::{Cluster, Health, Led, NodeId, Position};
+use quorate::{Cluster, Health, HistoryId, Led, NodeId, Position};
 use quorate_runtime_sim::list::List;
 
 use crate::scene::KIND;

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate::journal::Disk;
 use quorate::simulation::Simulation;
 use quorate::simulation::internals::disk;
-use quorate_cluster::{Catalog, CopyId};
+use quorate_journal::Disk;
+use quorate_placement::{Catalog, CopyId};
 
 /// Time in which a settled host has the latest catalog, and has deleted what that lacks.
 const TIDY_WITHIN: Duration = Duration::from_secs(30);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate::simulation::elapsed;
 use quorate::simulation::internals::{phase_of, reach, root};
 use quorate::{Cluster, ClusterError, NodeId, ReadCopies};
-use quorate_cluster::{HostState, Log};
+use quorate_placement::{HostState, Log};
 use tokio::time::sleep;
 
 use crate::dice::{Dice, Subject};

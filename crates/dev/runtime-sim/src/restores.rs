@@ -6,10 +6,11 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use quorate::archive::{ArchiveError, Moment, Restore};
-use quorate::core::Timestamp;
 use quorate::simulation::elapsed;
 use quorate::simulation::internals::{has_older_catalog, reach};
-use quorate::{Applied, Client, Cluster, ClusterError, LogSpec, Position, ReadLevel, StateMachine};
+use quorate::{
+    Applied, Client, Cluster, ClusterError, LogSpec, Position, ReadLevel, StateMachine, Timestamp,
+};
 use quorate_runtime_sim::list::{Item, List};
 use tokio::time::{sleep, timeout};
 

@@ -13,9 +13,9 @@ use quorate::archive::object_store::{
     CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta,
     ObjectStore, ObjectStoreExt, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
-use quorate::core::Rng;
 use quorate::simulation::elapsed;
 use quorate::simulation::internals::begin_phase;
+use quorate_core::Rng;
 use tokio::time::sleep;
 
 /// The uploads at which drawn faults aim, each with a part of its paths.

@@ -6,9 +6,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate::archive::Moment;
-use quorate::node::HistoryId;
 use quorate::simulation::{Outcome, elapsed};
-use quorate::{Client, Cluster, ClusterError, ErrorKind, FeedError, ReadLevel};
+use quorate::{Client, Cluster, ClusterError, ErrorKind, FeedError, HistoryId, ReadLevel};
 use quorate_runtime_sim::list::{Item, List};
 use tokio::time::sleep;
 

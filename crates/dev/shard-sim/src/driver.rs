@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::{
-    Action, CopyId, HostRecord, Keeper, Local, Opening, Service, ServiceTracker, Settings, Task,
-};
-use quorate_core::{Clock, Configuration, Instant, NodeId, ReadLevel};
+use quorate_core::{Configuration, Instant, NodeId, ReadLevel};
 use quorate_kv::catalog::{ClusterCatalog, ClusterOrder, ShardId};
 use quorate_kv::reconciler::{Goals, Logs, lead, local_logs, pursue};
+use quorate_placement::{
+    Action, CopyId, HostRecord, Keeper, Local, Opening, Service, ServiceTracker, Settings, Task,
+};
+use quorate_replica::Clock;
 
 use crate::checker::decisions::Step;
 use crate::host::Process;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use quorate_cluster::CopyId;
 use quorate_core::{NodeId, StateMachine};
+use quorate_placement::CopyId;
 
 use crate::log::{FIRST, Replica, Request, State};
 use crate::rare::Rare;

@@ -4,11 +4,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::CopyId;
 use quorate_core::{ApplyContext, NodeId, StateMachine, Timestamp};
 use quorate_kv::catalog::{ClusterCatalog, Order, ShardId, State as Progress};
 use quorate_kv::store::{Raw, ShardCommand};
 use quorate_kv::{Command, KvStore};
+use quorate_placement::CopyId;
 
 use crate::host::Process;
 use crate::log::{FIRST, Replica, Request, State};

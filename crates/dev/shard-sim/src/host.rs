@@ -5,7 +5,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::{Availability, CopyId, Keeper, LogState as CopyState, Peer};
 use quorate_core::{
     Change, Epoch, Instant, NodeId, Position, ReadLevel, RequestError, RoleKind, Status,
 };
@@ -13,6 +12,7 @@ use quorate_kv::catalog::{ClusterCatalog, ShardId};
 use quorate_kv::reconciler::{LogState, Logs};
 use quorate_kv::store::{ShardCommand, Slots};
 use quorate_kv::{KvStore, Reply};
+use quorate_placement::{Availability, CopyId, Keeper, LogState as CopyState, Peer};
 
 use crate::driver::Driver;
 use crate::log::{Answer, FIRST, Request};

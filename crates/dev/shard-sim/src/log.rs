@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::CopyId;
 use quorate_core::{
     ApplyContext, Change, Configuration, Durability, NodeId, Policy, Position, SessionCall,
     StateMachine, Timestamp,
 };
+use quorate_placement::CopyId;
 
 use quorate_kv::store::ShardCommand;
 use quorate_kv::{KvStore, Reply};

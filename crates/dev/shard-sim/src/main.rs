@@ -1,7 +1,7 @@
 //! Deterministic simulator of the shards of `quorate-kv`.
 //!
 //! Hosts run the production code of `quorate_kv::{catalog, reconciler, store}` and the keeper of
-//! `quorate-cluster` in virtual time, over modelled logs. `crates/sim/RUNS.md` says what is modelled and checked.
+//! `quorate-placement` in virtual time, over modelled logs. `crates/sim/RUNS.md` says what is modelled and checked.
 
 mod checker;
 mod clients;

@@ -1,11 +1,11 @@
 //! Operators, who give the orders that the server would make of their commands.
 
-use quorate_cluster::{CopyId, HostRecord, HostState, Order as Placing};
 use quorate_core::{Change, Member, NodeId, Policy, Position, ReadLevel, Timestamp};
 use quorate_kv::Reply;
 use quorate_kv::catalog::{Catalog, ClusterCatalog, ClusterOrder, DataSet, Goal, Order, ShardId};
 use quorate_kv::reconciler::{Logs, moves};
 use quorate_kv::store::Slots;
+use quorate_placement::{CopyId, HostRecord, HostState, Order as Placing};
 
 use crate::host::Process;
 use crate::log::{FIRST, Request};

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use quorate_core::{
-    ApplyContext, Batch, BatchKind, CommandId, Committed, Epoch, NodeId, Position, Restored,
-    SessionCall, SessionId, SnapshotMeta, SnapshotSource, StateMachine,
+    ApplyContext, Batch, BatchKind, CommandId, Committed, Epoch, NodeId, Position, SessionCall,
+    SessionId, SnapshotMeta, SnapshotSource, StateMachine,
 };
 use quorate_kv::{KvStore, Reply};
+use quorate_replica::Restored;
 
 use crate::log::{Request, State};
 use crate::rare::Rare;

@@ -10,10 +10,10 @@ use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use quorate_cluster::CopyId;
 use quorate_core::{NodeId, Policy, Rng};
 use quorate_kv::catalog::DataSet;
 use quorate_kv::reconciler::Goals;
+use quorate_placement::CopyId;
 
 use crate::checker::Checker;
 use crate::host::{Host, Process};

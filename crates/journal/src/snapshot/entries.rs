@@ -8,7 +8,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
-use quorate_core::{EntryPage, EntryStamp, MissingEntries, Position, SnapshotMeta};
+use quorate_core::snapshot_format::{EntryPage, EntryStamp, MissingEntries};
+use quorate_core::{Position, SnapshotMeta};
 
 use super::file::SnapshotChunks;
 use super::index::{Kept, Link};

@@ -1,6 +1,7 @@
 //! Snapshots that are in the directory, and how they belong together.
 
-use quorate_core::{Position, SnapshotMeta, joined_head};
+use quorate_core::snapshot_format::joined_head;
+use quorate_core::{Position, SnapshotMeta};
 
 use super::entries::Readers;
 use super::joined_checksum::joined_checksum;

@@ -1,16 +1,16 @@
 //! The catalog together with the hosts of its logs, and the orders that change both: versions 5
 //! and 6 of the stored commands.
 //!
-//! `quorate-cluster` decides where logs are, and when a change ends. [`Catalog`] repeats that for
+//! `quorate-placement` decides where logs are, and when a change ends. [`Catalog`] repeats that for
 //! each shard, and adds slots and grants. A shard and its log have one number, and so has a change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_cluster::{
+use quorate_core::{NodeId, Policy, Position, Timestamp};
+use quorate_placement::{
     Catalog as Placement, ChangeState, HostRecord, HostState, Log, LogId, Order as Placing,
 };
-use quorate_core::{NodeId, Policy, Position, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::order::{Outcome, check_goal};

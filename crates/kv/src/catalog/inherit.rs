@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use quorate_cluster::{Catalog as Placement, Change as LogChange, ChangeState, Log};
 use quorate_core::Position;
+use quorate_placement::{Catalog as Placement, Change as LogChange, ChangeState, Log};
 
 use super::{Catalog, Change, ClusterCatalog, Shard, ShardId, State, sorted};
 

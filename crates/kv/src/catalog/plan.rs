@@ -75,7 +75,7 @@ impl Catalog {
     /// Places the `count` shards of a new data set, each with so many `copies`, on the `hosts` in turn, the emptiest first.
     ///
     /// Returns `None` if too few of them are not drained.
-    #[deprecated(note = "the server plans with `quorate_cluster::Forecast`")]
+    #[deprecated(note = "the server plans with `quorate_placement::Forecast`")]
     pub fn place(
         &self,
         policy: Policy,
@@ -101,7 +101,7 @@ impl Catalog {
     ///
     /// # Errors
     /// A shard for which too few hosts are left.
-    #[deprecated(note = "the server plans with `quorate_cluster::Forecast`")]
+    #[deprecated(note = "the server plans with `quorate_placement::Forecast`")]
     pub fn rebalance(
         &self,
         (hosts, voters): (&[NodeId], &[NodeId]),

@@ -1,7 +1,7 @@
 //! Changes of the policy of a data set: in place, or else by a copy of each shard.
 
-use quorate_cluster::Order as Placing;
 use quorate_core::{NodeId, Policy};
+use quorate_placement::Order as Placing;
 
 use super::order::Outcome;
 use super::{ClusterCatalog, Goal, ShardId};

@@ -264,7 +264,8 @@ fn new_shards_inherit_the_default_number_of_copies_unless_their_hosts_are_named(
         ..DataSet::default()
     };
     let goal = |start| Goal::new(Slots::new(start, Slots::COUNT), policy, ids([1]));
-    let add = |id| quorate_cluster::Order::Add(NodeId(id), quorate_cluster::HostRecord::default());
+    let add =
+        |id| quorate_placement::Order::Add(NodeId(id), quorate_placement::HostRecord::default());
     for (order, wanted) in [
         (ClusterOrder::Copy(ShardId(1), goal(9)), 3),
         (ClusterOrder::GiveUp(ShardId(1), ids([1])), 3),

@@ -5,8 +5,8 @@ use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::time::{Duration, Instant};
 
-use quorate_cluster::{Catalog, HostRecord};
 use quorate_core::{Durability, NodeId};
+use quorate_placement::{Catalog, HostRecord};
 
 use super::members::{is_address, peers};
 use super::settings::{absurd, within};

@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use quorate_cluster::pause_after;
 use quorate_core::{Durability, Epoch, NodeId, Policy, Position, ReadLevel, Timestamp};
+use quorate_placement::pause_after;
 
 use super::{Logs, PATIENCE, Why, answering, check_room, command, failed, order, persist, steady};
 use crate::catalog::{Catalog, Change, Order, ShardId};

@@ -1,12 +1,12 @@
 //! Goals that need a copy of slots, and the takeover of the catalog. The leader of the first log
-//! pursues them. The planner of `quorate-cluster` sees to all others.
+//! pursues them. The planner of `quorate-placement` sees to all others.
 
 use std::convert::Infallible;
 use std::fmt;
 use std::time::Duration;
 
-use quorate_cluster::{Forecast, Goal as Aim, Health, HostState, Keeper, LogHealth};
 use quorate_core::{Change, Configuration, NodeId, Policy};
+use quorate_placement::{Forecast, Goal as Aim, Health, HostState, Keeper, LogHealth};
 
 use super::{Logs, PATIENCE, Split, TICK, Why, command, failed};
 use crate::catalog::{Catalog, ClusterCatalog, ClusterOrder, DataSet, Goal, ShardId, State};

@@ -2,8 +2,8 @@
 
 use std::convert::Infallible;
 
-use quorate_cluster::CopyId;
 use quorate_core::{Epoch, Instant, NodeId, Position, ReadLevel};
+use quorate_placement::CopyId;
 
 use super::{LogState, Logs, TICK, Why, answering, check_room, command, copy, failed, order};
 use crate::catalog::{Catalog, Change, ClusterCatalog, Order, Shard, ShardId, State};

@@ -1,6 +1,6 @@
 //! Work of each host for the slots of its shards: grants, copies and freezes.
 //!
-//! The keeper of `quorate-cluster` opens, moves and deletes the logs. This code decides which of them serves a slot. It has
+//! The keeper of `quorate-placement` opens, moves and deletes the logs. This code decides which of them serves a slot. It has
 //! no sockets, files, threads or clocks: it gets them through [`Logs`], so the server and the simulator run the same code.
 //!
 //! Beside its keeper, a host runs [`pursue`], and [`lead`] for each open log. All of it may be cancelled at any moment.
@@ -22,11 +22,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-pub use quorate_cluster::Peer;
-use quorate_cluster::{Keeper, pause_after};
 use quorate_core::{
     Change, Configuration, Epoch, Instant, NodeId, Position, ReadLevel, RequestError,
 };
+pub use quorate_placement::Peer;
+use quorate_placement::{Keeper, pause_after};
 
 pub use self::goals::{Goals, Need, failures, leave_first_log, moves, pursue};
 pub use self::leader::lead;

@@ -1,7 +1,7 @@
 //! The shards of a catalog, as the view needs them to route requests.
 
-use quorate_cluster::LocalLog;
 use quorate_core::NodeId;
+use quorate_placement::LocalLog;
 
 use crate::catalog::{Catalog, ShardId};
 

@@ -71,12 +71,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::MemberReport;
-use quorate_cluster::Opening;
 use quorate_core::{NodeId, Policy};
 use quorate_journal::SyncDelay;
 use quorate_node::tasks::boxed;
 use quorate_node::{Host, LogConfig, Node};
+use quorate_placement::MemberReport;
+use quorate_placement::Opening;
 use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -178,7 +178,7 @@ impl Server {
     /// 5.1 s.
     ///
     /// Requests that were not started by then are rejected. Started writes are answered with `UNKNOWN`. Set this a little above
-    /// [`ReplicaConfig::request_timeout`](quorate_core::ReplicaConfig::request_timeout), so that the member can first tell which
+    /// [`ReplicaConfig::request_timeout`](quorate_replica::ReplicaConfig::request_timeout), so that the member can first tell which
     /// writes were surely not applied.
     pub fn with_answer_time(self, time: Duration) -> Self {
         // `Duration::MAX` would overflow the clock.

@@ -5,9 +5,10 @@ use std::io;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use quorate_core::{Epoch, Position, Restored, SnapshotMeta};
+use quorate_core::{Epoch, Position, SnapshotMeta};
 use quorate_kv::KvStore;
 use quorate_kv::store::Slots;
+use quorate_replica::Restored;
 use redis_protocol::resp2::types::BytesFrame;
 
 use super::client::Client;

@@ -11,11 +11,10 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use quorate_core::{
-    ClusterId, Epoch, NodeId, Position, Protocol, Restored, SnapshotMeta, SnapshotSource,
-};
+use quorate_core::{ClusterId, Epoch, NodeId, Position, Protocol, SnapshotMeta, SnapshotSource};
 use quorate_journal::{CHUNK_BYTES, FileDisk, SnapshotChunks, SnapshotStore};
 use quorate_kv::KvStore;
+use quorate_replica::Restored;
 
 use crate::End;
 

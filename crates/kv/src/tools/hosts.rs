@@ -332,7 +332,7 @@ impl Cluster {
         if self.progressed.elapsed() >= STALL_MAX {
             return false;
         }
-        sleep(quorate_cluster::pause_after(self.progressed.elapsed()));
+        sleep(quorate_placement::pause_after(self.progressed.elapsed()));
         // The source may be down, or cut off from the others.
         if self.refresh().is_err() || self.progressed.max(self.surveyed).elapsed() > SURVEY_AFTER {
             self.survey();

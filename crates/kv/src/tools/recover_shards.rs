@@ -51,7 +51,7 @@ pub(super) fn gather(
     for (id, shard) in shards.filter(|(_, shard)| shard.data_set == database) {
         let policy = known
             .log(*id)
-            .map_or(shard.policy, quorate_cluster::Log::opening_policy);
+            .map_or(shard.policy, quorate_placement::Log::opening_policy);
         let config = SwitchableConfig::for_reading(policy, &shard.hosts);
         let mut found = copies(&hosts, *id, &name_of(id), &config);
         sort(&mut found).map_err(|end| End::new(end.code, format!("shard {id}: {}", end.why)))?;

@@ -5,11 +5,12 @@ use std::io::{Write, stderr};
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
-use quorate_core::{Position, Restored, StateMachine};
+use quorate_core::{Position, StateMachine};
 use quorate_kv::KvStore;
 use quorate_kv::catalog::ShardId;
 use quorate_kv::config::{Options, ProcessOptions};
 use quorate_node::{StoppedMember, create_from_state, read_stopped_member};
+use quorate_replica::Restored;
 
 use super::arguments::{invalid, parse, settings, settings_of, with_log};
 use super::file;

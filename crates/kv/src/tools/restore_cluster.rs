@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use quorate_core::Restored;
 use quorate_kv::KvStore;
 use quorate_kv::catalog::ShardId;
 use quorate_kv::store::Slots;
+use quorate_replica::Restored;
 
 use super::arguments::parse;
 use super::client::{Client, Login, fields, get, is_error};
@@ -169,7 +169,7 @@ fn keys(mut client: Client, shard: &Shard) -> io::Result<u64> {
 /// done, whether an order got lost, or what the cluster does by itself meanwhile.
 fn make(cluster: &mut Cluster, database: u16, saved: &DataSet) -> Result<(), String> {
     let hosts = cluster.hosts().len();
-    let usual = usize::from(quorate_cluster::Catalog::DEFAULT_COPIES);
+    let usual = usize::from(quorate_placement::Catalog::DEFAULT_COPIES);
     // A number that is cut down to one or two hosts would stay so after the cluster has grown.
     let is_default = saved.has_default_copies || (hosts < usual && saved.copies >= Some(usual));
     let chosen = saved.copies.filter(|_| !is_default);

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use quorate_cluster::CopyId;
 use quorate_core::{Durability, Position};
 use quorate_kv::KvStore;
 use quorate_kv::catalog::{Shard, ShardId};
 use quorate_node::HostError;
+use quorate_placement::CopyId;
 
 use super::recover::Member;
 use super::slots::{grant, state_of};

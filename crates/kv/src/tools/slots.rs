@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::{ApplyContext, Batch, Committed, Epoch, Position, Restored, StateMachine};
+use quorate_core::{ApplyContext, Batch, Committed, Epoch, Position, StateMachine};
 use quorate_kv::KvStore;
 use quorate_kv::store::{ShardCommand, Slots};
+use quorate_replica::Restored;
 
 use crate::End;
 

@@ -6,13 +6,14 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use quorate_cluster::CopyId;
-use quorate_core::{ClusterId, NodeId, Position, ReplicatedLog, Restored};
+use quorate_core::{ClusterId, NodeId, Position, ReplicatedLog};
 use quorate_kv::KvStore;
 use quorate_kv::catalog::{ClusterCatalog, Shard, ShardId};
 use quorate_kv::config::LogConfig;
 use quorate_node::{Host, HostConfig, create_from_state};
+use quorate_placement::CopyId;
 use quorate_raft::RaftConfig;
+use quorate_replica::Restored;
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Runtime};
 

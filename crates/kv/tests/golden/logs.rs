@@ -2,12 +2,12 @@
 
 use expect_test::expect_file;
 use quorate_core::{
-    ActiveMode, Batch, Change, Health, Life, Member, MemberOrder, NodeId, OrderAnswer, Position,
-    Rejection, ReplicaMessage, Timestamp, TransferCooldown,
+    ActiveMode, Batch, Change, Life, Member, NodeId, Position, Rejection, Timestamp,
 };
 use quorate_paxos::{Accepted, Ballot, Offer, Promise, Value, Vote};
 use quorate_primary_backup::{Holding, Missing, Standing};
 use quorate_raft::Term;
+use quorate_replica::{Health, MemberOrder, OrderAnswer, ReplicaMessage, TransferCooldown};
 use quorate_replication::{
     Body, BodyRequest, Frame, FrameHeader, LearnedRecord, MissingBody, Page, Pull,
 };

@@ -1,13 +1,13 @@
 //! Commands about slots and the catalog, and the snapshot of a store that has applied them.
 
 use expect_test::expect_file;
-use quorate_cluster::{CopyId, Order as Placing};
 use quorate_core::{
     ApplyContext, NodeId, Policy, Position, SnapshotSource, StateMachine, Timestamp,
 };
 use quorate_kv::catalog::{ClusterOrder, DataSet, Goal, Order, ShardId};
 use quorate_kv::store::{Raw, ShardCommand, Slots};
 use quorate_kv::{KvStore, Reply};
+use quorate_placement::{CopyId, Order as Placing};
 
 use super::line;
 

@@ -3,12 +3,13 @@
 use bytes::Bytes;
 use expect_test::expect_file;
 use quorate_core::{
-    ApplyContext, Effect, Effects, Epoch, Instant, Life, NodeId, PersistedState, Position, Replica,
-    ReplicaConfig, ReplicatedLog, Restored, SnapshotMeta, SnapshotSource, StateMachine, Timestamp,
+    ApplyContext, Epoch, Instant, Life, NodeId, PersistedState, Position, ReplicatedLog,
+    SnapshotMeta, SnapshotSource, StateMachine, Timestamp,
 };
 use quorate_kv::store::{Raw, Transaction, Update};
 use quorate_kv::{Command, KvStore};
 use quorate_raft::{Raft, RaftConfig};
+use quorate_replica::{Effect, Effects, Replica, ReplicaConfig, Restored};
 
 use super::hexadecimal;
 

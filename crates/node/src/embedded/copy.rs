@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use quorate_cluster::{LogState, Peer, Task};
 use quorate_core::{Encoding, ReadLevel, StateMachine};
-use quorate_host::engine::Request as Call;
+use quorate_engine::Request as Call;
+use quorate_placement::{LogState, Peer, Task};
 
 use super::folders;
 use crate::log::request::Request;
@@ -16,7 +16,7 @@ use crate::runtime::tasks::spawn_blocking;
 use crate::{Host, HostError, LogConfig, Node, OrderError};
 
 /// A [`Node`] without its type.
-pub(crate) trait AnyNode: Probed {
+pub trait AnyNode: Probed {
     /// Returns its state, without the peers.
     fn state(&self) -> LogState;
     fn has_ended(&self) -> bool;
@@ -138,7 +138,7 @@ pub fn state_of<S: StateMachine>(node: &Node<S>) -> LogState {
 
 /// Copy that is open.
 pub struct OpenCopy<T> {
-    pub(crate) node: Arc<dyn AnyNode>,
+    pub node: Arc<dyn AnyNode>,
     /// Its turns, and their count at the last look.
     turns: (Turns, u64),
     /// Part of the program.

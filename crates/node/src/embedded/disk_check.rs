@@ -32,7 +32,7 @@ pub(super) struct DiskCheck {
 }
 
 impl DiskCheck {
-    /// Returns [`Local::disk_work`](quorate_cluster::Local::disk_work).
+    /// Returns [`Local::disk_work`](quorate_placement::Local::disk_work).
     pub(super) fn pending_work(&mut self, now: Instant, journal: &SharedWriter) -> Option<u64> {
         let finished = journal.finished_work() + self.ended;
         if std::mem::replace(&mut self.finished, finished) != finished {

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::{
+use quorate_core::{Durability, NodeId, Position, ReadLevel};
+use quorate_placement::{
     Action, CopyId, CopyState, Keeper, Local, LogId, Opening, Order, Settings, Task,
 };
-use quorate_core::{Durability, NodeId, Position, ReadLevel};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
@@ -54,14 +54,14 @@ type Event<P> = Box<dyn FnOnce(&mut Driver<P>) + Send>;
 pub struct Driver<P: Program> {
     /// The program.
     pub program: P,
-    pub(crate) id: NodeId,
+    pub id: NodeId,
     keeper: Keeper,
-    pub(crate) local: Local,
-    pub(crate) open: BTreeMap<CopyId, OpenCopy<P::Copy>>,
+    pub local: Local,
+    pub open: BTreeMap<CopyId, OpenCopy<P::Copy>>,
     /// Names of the logs whose copies were opened, for log lines after the catalog has dropped them.
     names: BTreeMap<CopyId, String>,
     host: Host,
-    pub(crate) mailbox: Mailbox,
+    pub mailbox: Mailbox,
     disk: DiskCheck,
     /// Log that has the catalog.
     log: Option<Node<P::Machine>>,
@@ -233,11 +233,11 @@ impl<P: Program> Driver<P> {
         }
     }
 
-    pub(crate) fn now(&self) -> quorate_core::Instant {
+    pub fn now(&self) -> quorate_core::Instant {
         self.mailbox.clocks.now()
     }
 
-    pub(crate) fn transport(&self) -> quorate_transport::Transport {
+    pub fn transport(&self) -> quorate_transport::Transport {
         self.mailbox.transport.clone()
     }
 

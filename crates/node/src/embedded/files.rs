@@ -10,12 +10,12 @@ use quorate_journal::DiskFile;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::remote::export::{PIECE_BYTES, chunks_of};
+use crate::embedded::pieces::{PIECE_BYTES, chunks_of};
 use crate::runtime::any_disk::AnyFile;
 use crate::runtime::files::{self, Reader};
 
 /// Chunks of a snapshot.
-pub(crate) type Chunks<'a> = &'a mut dyn Iterator<Item = Bytes>;
+pub type Chunks<'a> = &'a mut dyn Iterator<Item = Bytes>;
 
 /// Name of the stored catalog in the directory of a host.
 const CATALOG: &str = "catalog";
@@ -97,7 +97,7 @@ impl Format {
 }
 
 /// File that will replace another. If it is dropped before that, the former file stays.
-pub(crate) struct Replacement {
+pub struct Replacement {
     /// It stays open until it is renamed or removed, which keeps other writers out.
     file: AnyFile,
     temp: PathBuf,
@@ -123,7 +123,7 @@ impl Replacement {
         })
     }
 
-    pub(crate) fn append(&mut self, part: &[u8]) -> io::Result<()> {
+    pub fn append(&mut self, part: &[u8]) -> io::Result<()> {
         if part.is_empty() {
             return Ok(());
         }
@@ -139,7 +139,7 @@ impl Replacement {
     }
 
     /// Replaces the former file durably, if this one still `is_wanted` once it is on the disk.
-    pub(crate) fn finish(mut self, is_wanted: impl FnOnce() -> bool) -> io::Result<()> {
+    pub fn finish(mut self, is_wanted: impl FnOnce() -> bool) -> io::Result<()> {
         self.append(&self.checksum.to_le_bytes())?;
         self.file.sync()?;
         if !is_wanted() {
@@ -162,11 +162,11 @@ impl Drop for Replacement {
 
 const LATER: &str = "a later version has written it";
 
-pub(crate) fn invalid(why: impl Into<String>) -> io::Error {
+pub fn invalid(why: impl Into<String>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, why.into())
 }
 
-pub(crate) fn read_up_to(reader: &mut impl Read, bytes_max: u64) -> io::Result<Bytes> {
+pub fn read_up_to(reader: &mut impl Read, bytes_max: u64) -> io::Result<Bytes> {
     let mut bytes = Vec::with_capacity(bytes_max as usize);
     reader.take(bytes_max).read_to_end(&mut bytes)?;
     Ok(bytes.into())
@@ -182,7 +182,7 @@ pub(crate) fn has_catalog(dir: &Path) -> bool {
 }
 
 /// Returns the stored catalog. One that cannot be read is left out, because its log has it, too.
-pub(crate) fn load_catalog<C: DeserializeOwned>(dir: &Path) -> Option<(u64, C)> {
+pub fn load_catalog<C: DeserializeOwned>(dir: &Path) -> Option<(u64, C)> {
     match STORED_CATALOG.read(&dir.join(CATALOG)) {
         Ok((stored, _)) => Some(stored),
         Err(error) if error.kind() == ErrorKind::NotFound => None,
@@ -194,19 +194,19 @@ pub(crate) fn load_catalog<C: DeserializeOwned>(dir: &Path) -> Option<(u64, C)> 
 }
 
 /// Head of the backup of a log. The body is a snapshot, as its
-/// [pieces](crate::remote::export::Pieces).
+/// [pieces](crate::embedded::pieces::Pieces).
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct BackupFile {
-    pub(crate) kind: String,
-    pub(crate) position: Position,
-    pub(crate) has_lengths: bool,
+pub struct BackupFile {
+    pub kind: String,
+    pub position: Position,
+    pub has_lengths: bool,
     /// Name of the log. `None` if an older program may have to read the file.
-    pub(crate) log: Option<String>,
+    pub log: Option<String>,
 }
 
 impl BackupFile {
     /// Begins the file that will replace the one at `path`.
-    pub(crate) fn begin(&self, path: &Path) -> io::Result<Replacement> {
+    pub fn begin(&self, path: &Path) -> io::Result<Replacement> {
         if let Some(log) = &self.log {
             let head = (WITH_NAME, &self.kind, self.position, self.has_lengths, log);
             return BACKUP.begin(path, &head);
@@ -220,7 +220,7 @@ impl BackupFile {
     }
 
     /// Passes the snapshot in a backup of this kind to `read`. Returns its head, too.
-    pub(crate) fn read_chunks<T>(
+    pub fn read_chunks<T>(
         path: &Path,
         kind: &str,
         read: impl FnOnce(Chunks<'_>) -> io::Result<T>,
@@ -263,7 +263,7 @@ impl BackupFile {
     }
 
     /// Checks a file, and returns its head and its body.
-    pub(crate) fn read(
+    pub fn read(
         path: &Path,
     ) -> io::Result<(Self, impl Iterator<Item = io::Result<Bytes>> + use<>)> {
         let mut reader = BACKUP.open(path)?;
@@ -282,10 +282,10 @@ impl BackupFile {
 mod tests {
     use std::fs;
 
-    use quorate_cluster::Catalog;
+    use quorate_placement::Catalog;
 
     use super::*;
-    use crate::remote::export::Pieces;
+    use crate::embedded::pieces::Pieces;
 
     fn sealed(bytes: &[u8]) -> Vec<u8> {
         [bytes, &crc32c::crc32c(bytes).to_le_bytes()].concat()

@@ -38,12 +38,12 @@ const NOTE_FORMAT: Format = Format::new(b"QRTSTATE");
 const MEASURE_EVERY: Duration = Duration::from_secs(2);
 
 /// Returns the place for the folders of a copy, in the directory of its host.
-pub(crate) fn of_copy(host: &Path, copy: &str) -> PathBuf {
+pub fn of_copy(host: &Path, copy: &str) -> PathBuf {
     host.join(STATE).join(copy)
 }
 
 /// Deletes the folders of all copies but these. Blocks.
-pub(crate) fn remove_orphans(host: &Path, copies: &[String]) {
+pub fn remove_orphans(host: &Path, copies: &[String]) {
     let copies: HashSet<_> = copies.iter().map(OsStr::new).collect();
     remove_all_but(&host.join(STATE), &|path| {
         path.file_name().is_some_and(|name| copies.contains(name))
@@ -60,15 +60,15 @@ fn remove_all_but(dir: &Path, stays: &dyn Fn(&Path) -> bool) {
 }
 
 /// Deletes a folder if it exists. Blocks.
-pub(crate) fn remove(path: &Path) {
+pub fn remove(path: &Path) {
     if let Err(error) = files::remove_directory(path) {
         tracing::warn!(?path, %error, "cannot delete a folder: the next start tries again");
     }
 }
 
 /// Folder of one machine. It is deleted with the last handle, unless it is kept.
-pub(crate) struct Folder {
-    pub(crate) path: PathBuf,
+pub struct Folder {
+    pub path: PathBuf,
     is_kept: AtomicBool,
 }
 
@@ -128,7 +128,7 @@ fn checksums(folder: &Path, files: &[Listed]) -> io::Result<Vec<u8>> {
 }
 
 /// All folders of one copy.
-pub(crate) struct Folders {
+pub struct Folders {
     root: PathBuf,
     /// Size of the state at the last measurement.
     bytes: AtomicU64,
@@ -160,7 +160,7 @@ impl Rebuilt for Folders {
 }
 
 impl Folders {
-    pub(crate) fn new(root: PathBuf) -> Self {
+    pub fn new(root: PathBuf) -> Self {
         Self {
             root,
             bytes: AtomicU64::default(),
@@ -170,7 +170,7 @@ impl Folders {
     }
 
     /// Creates an empty folder.
-    pub(crate) fn create(&self) -> io::Result<Arc<Folder>> {
+    pub fn create(&self) -> io::Result<Arc<Folder>> {
         let path = self.root.join(format!("{:016x}", random()));
         let mut builder = fs::DirBuilder::new();
         #[cfg(unix)]
@@ -183,7 +183,7 @@ impl Folders {
     }
 
     /// Keeps a folder whose machine is closed, with a note for the next start.
-    pub(crate) fn keep(
+    pub fn keep(
         &self,
         folder: &Folder,
         note: &impl Serialize,
@@ -212,7 +212,7 @@ impl Folders {
     }
 
     /// Returns the folder that was kept and its note, if no file has changed. Deletes all others.
-    pub(crate) fn take_kept<N: DeserializeOwned>(&self) -> Option<(Arc<Folder>, N)> {
+    pub fn take_kept<N: DeserializeOwned>(&self) -> Option<(Arc<Folder>, N)> {
         let kept = self.take_note().ok().flatten();
         if kept.is_none() {
             let bytes = self.largest_bytes().unwrap_or(0).max(self.former_bytes());
@@ -253,7 +253,7 @@ impl Folders {
 
     /// Returns the size of all files at the last measurement, in bytes. Begins the next one if the
     /// machine has applied more since.
-    pub(crate) fn bytes(self: &Arc<Self>, applied: Position) -> u64 {
+    pub fn bytes(self: &Arc<Self>, applied: Position) -> u64 {
         let mut measured = lock(&self.measured);
         if measured.is_none_or(|(at, then)| then != applied && at.elapsed() > MEASURE_EVERY) {
             *measured = Some((Instant::now(), applied));
@@ -264,7 +264,7 @@ impl Folders {
     }
 
     /// Ends a rebuild once the machine has applied the entries that its log had at the start.
-    pub(crate) fn on_progress(&self, applied: Position, last: Position) {
+    pub fn on_progress(&self, applied: Position, last: Position) {
         // A new leader may have removed some of them.
         lock(&self.rebuild)
             .take_if(|rebuild| applied >= last.min(*rebuild.upto.get_or_insert(last)));

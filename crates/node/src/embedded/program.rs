@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_cluster::{Catalog, CopyId, CopyState, LogState, Opening, Order};
 use quorate_core::{NodeId, StateMachine};
+use quorate_placement::{Catalog, CopyId, CopyState, LogState, Opening, Order};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -66,7 +66,7 @@ pub trait Program: Sized + Send + 'static {
     /// hosts hear of that.
     fn publish(driver: &mut Driver<Self>);
 
-    /// Does the same for these copies, after a [short turn](quorate_cluster::Keeper::short_turn).
+    /// Does the same for these copies, after a [short turn](quorate_placement::Keeper::short_turn).
     fn publish_new_logs(_driver: &mut Driver<Self>, _copies: &[CopyId]) {}
 
     /// Returns the name of a copy on its host.

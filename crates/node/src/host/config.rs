@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 
 use quorate_core::{ByteBudget, ClusterId, NodeId};
-use quorate_host::InvalidName;
+use quorate_engine::InvalidName;
 use quorate_journal::{Disk, JournalError, SyncDelay};
 use quorate_transport::{Dialer, Network};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -25,7 +25,7 @@ use crate::runtime::any_disk::AnyDisk;
     reason = "each is a setting of its own"
 )]
 pub struct HostConfig {
-    pub(crate) node: NodeConfig,
+    pub node: NodeConfig,
     pub(crate) repairs: bool,
     pub(crate) learns_cluster: bool,
     pub(crate) has_seeds: bool,

@@ -6,8 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use quorate_core::Incarnation;
-use quorate_host::engine::Shares;
-use quorate_host::{RecoveryError, Settings, Store};
+use quorate_engine::{RecoveryError, Settings, Shares, Store};
 use quorate_journal::{Identity, JournalError, Keep, MemDisk, mark_beside_logs};
 use quorate_transport::{Port, PortUser, Transport, Verdict};
 
@@ -135,7 +134,7 @@ impl Records for Root {
     }
 
     fn repair(&self, settings: &Settings, keep: Keep) -> Result<usize, JournalError> {
-        quorate_host::repair(&self.disk(), settings, environment(), keep)
+        quorate_engine::repair(&self.disk(), settings, environment(), keep)
     }
 
     fn start(&self, opened: Opened, alerts: Alerts) -> Result<Option<Files>, StartError> {

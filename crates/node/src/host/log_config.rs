@@ -3,7 +3,8 @@
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
-use quorate_core::{Durability, Life, NodeId, ReplicaConfig, ReplicatedLog, StateMachine};
+use quorate_core::{Durability, Life, NodeId, ReplicatedLog, StateMachine};
+use quorate_replica::ReplicaConfig;
 
 use crate::config::NodeConfig;
 use crate::log::engine::{MakeLog, Program};
@@ -21,11 +22,11 @@ pub struct LogConfig<S: StateMachine> {
     pub(super) supervision: Supervision,
     changes: Vec<Adjust>,
     /// Name of the log in log lines, if its user knows it by another than the host does.
-    pub(crate) label: Option<String>,
+    pub label: Option<String>,
     pub(super) has_catalog: bool,
-    pub(crate) reserve: LastReserve,
+    pub reserve: LastReserve,
     /// Founder that campaigns without waiting for an election timeout.
-    pub(crate) first_leader: Option<NodeId>,
+    pub first_leader: Option<NodeId>,
 }
 
 impl<S: StateMachine> LogConfig<S> {
@@ -108,7 +109,7 @@ impl<S: StateMachine> LogConfig<S> {
         self
     }
 
-    /// Sets [`Settings::has_catalog`](quorate_host::Settings::has_catalog).
+    /// Sets [`Settings::has_catalog`](quorate_engine::Settings::has_catalog).
     #[doc(hidden)]
     pub const fn has_catalog(mut self, has_catalog: bool) -> Self {
         self.has_catalog = has_catalog;

@@ -23,11 +23,11 @@ use crate::runtime::lock;
 const WAITING_MAX: usize = 512;
 
 /// Sender and receiver of such messages. They may get lost.
-pub(crate) struct Mailbox {
+pub struct Mailbox {
     pub(crate) received: mpsc::Receiver<(NodeId, Bytes)>,
     pub(crate) transport: Transport,
     pub(crate) clocks: Clocks,
-    pub(crate) calls: Arc<CallLimit>,
+    pub calls: Arc<CallLimit>,
     /// It must not keep the journal open.
     pub(crate) journal: Weak<SharedWriter>,
     links: Arc<Links>,
@@ -45,13 +45,12 @@ struct FirstLinks {
 }
 
 impl Host {
-    pub(crate) fn dir(&self) -> PathBuf {
+    pub fn dir(&self) -> PathBuf {
         lock(&self.state.config).data_dir.clone()
     }
 
     /// Keeps the space of a state on disk free whenever that is built again.
-    #[cfg_attr(not(feature = "policy"), expect(dead_code, reason = "for `Cluster`"))]
-    pub(crate) fn keep_space_of(&self, state: Weak<impl Rebuilt + 'static>) {
+    pub fn keep_space_of(&self, state: Weak<impl Rebuilt + 'static>) {
         let mut states = lock(&self.state.states);
         if states.len() == states.capacity() {
             states.retain(|state| state.strong_count() > 0);
@@ -60,8 +59,7 @@ impl Host {
     }
 
     /// Returns the connections on which other hosts call.
-    #[cfg_attr(not(feature = "policy"), expect(dead_code, reason = "for `Cluster`"))]
-    pub(crate) fn calls(&self) -> mpsc::Receiver<IncomingCall> {
+    pub fn calls(&self) -> mpsc::Receiver<IncomingCall> {
         self.state.port.calls()
     }
 

@@ -6,14 +6,12 @@
 mod config;
 mod first_log;
 mod log_config;
-#[cfg(feature = "embedded")]
 pub(crate) mod mailbox;
 mod named_log;
 mod operations;
-pub(crate) mod overload;
+pub mod overload;
 mod own_journal;
-#[cfg(feature = "policy")]
-pub(crate) mod policy;
+pub mod policy;
 mod registry;
 mod route;
 mod shared;
@@ -26,7 +24,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use quorate_core::{NodeId, StateMachine};
-use quorate_host::LogName;
+use quorate_engine::LogName;
 use quorate_journal::JournalError;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tracing::Instrument;
@@ -436,8 +434,7 @@ impl Host {
 
     /// Passes the files and the records of a named log to `read`, which may block. It fails if the
     /// log changes them meanwhile.
-    #[cfg(feature = "policy")]
-    pub(crate) async fn read_files<T: Send + 'static>(
+    pub async fn read_files<T: Send + 'static>(
         &self,
         name: &str,
         read: impl FnOnce(

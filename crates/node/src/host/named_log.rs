@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use quorate_core::Durability;
-use quorate_host::engine::Shares;
-use quorate_host::{LogName, RecoveryError, Settings, Store};
+use quorate_engine::{LogName, RecoveryError, Settings, Shares, Store};
 use quorate_journal::{JournalError, Keep, MemDisk};
 
 use crate::config::NodeConfig;

@@ -10,8 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_core::{ClusterId, NodeId, StateMachine};
-use quorate_host::engine::Shares;
-use quorate_host::{LogDirectory, LogName};
+use quorate_engine::{LogDirectory, LogName, Shares};
 use quorate_journal::{Disk, JournalError, SegmentItem, SyncDelay, inspect};
 use quorate_transport::Port;
 use tokio::sync::{RwLock, Semaphore};
@@ -27,20 +26,16 @@ use crate::host::{Host, HostConfig, HostError, LOGS, LogConfig};
 use crate::log::life::{self, NotStarted};
 use crate::log::node::Node;
 use crate::log::parts::{LogParts, Supervision};
-use crate::runtime::BoxFuture;
 use crate::runtime::any_disk::AnyDisk;
-use crate::runtime::blocking;
-use crate::runtime::files;
 use crate::runtime::headroom::{States, WithHeadroom};
 use crate::runtime::knob::Knob;
 use crate::runtime::lane_limits::transport_config;
-use crate::runtime::lock;
 use crate::runtime::memory::Gauge;
 use crate::runtime::system::environment;
 use crate::runtime::threads::block_for;
+use crate::runtime::{BoxFuture, blocking, files, lock};
 
 /// Records of one log, each with its number.
-#[cfg(feature = "policy")]
 pub(super) type Records = Vec<(quorate_core::Mark, bytes::Bytes)>;
 
 /// Number of logs that recover at once, each on a thread.
@@ -497,7 +492,6 @@ impl State {
     }
 
     /// Passes the files and the records of a log to `read`, whether the log runs or not.
-    #[cfg(feature = "policy")]
     pub(super) async fn read_files<T: Send + 'static>(
         &self,
         name: LogName,

@@ -7,7 +7,6 @@
 //!
 //! Calls beyond the limit get in by the quietness of their logs, so that a busy tenant cannot shut
 //! the others out. Orders and the messages of the protocols never come here.
-#![cfg_attr(not(feature = "policy"), allow(dead_code, reason = "for `Cluster`"))]
 
 use std::sync::Mutex;
 use std::sync::atomic::AtomicU32;
@@ -41,7 +40,7 @@ const PAUSE_AT_PAR: Duration = Duration::from_secs(3);
 
 /// Stage of a call at which a host may refuse it.
 #[derive(Clone, Copy)]
-pub(crate) enum Stage {
+pub enum Stage {
     /// A client in this process is about to send it, to any host.
     Sending,
     /// It has reached a copy on this host. Its sender has already spent work on it, so twice as
@@ -51,7 +50,7 @@ pub(crate) enum Stage {
 
 /// Calls of one host.
 #[derive(Debug, Default)]
-pub(crate) struct CallLimit {
+pub struct CallLimit {
     /// One for each [`Stage`].
     gates: [Gate; 2],
     recent: Mutex<Recent>,
@@ -90,10 +89,10 @@ struct Rate {
 
 /// Arrivals of the calls to one log, while there is a limit.
 #[derive(Debug, Default)]
-pub(crate) struct Arrivals(Mutex<Option<(Instant, Duration)>>);
+pub struct Arrivals(Mutex<Option<(Instant, Duration)>>);
 
 /// Call that was admitted, until this is dropped.
-pub(crate) struct Admitted<'a>(&'a Gate);
+pub struct Admitted<'a>(&'a Gate);
 
 impl Arrivals {
     /// Notes a call. Returns the recent mean of the time between two of them, up to [`QUIET`].
@@ -142,11 +141,7 @@ impl Gate {
 
 impl CallLimit {
     /// Admits a call to the log with these `arrivals`, or returns the error for its caller.
-    pub(crate) fn admit(
-        &self,
-        stage: Stage,
-        arrivals: &Arrivals,
-    ) -> Result<Admitted<'_>, RequestError> {
+    pub fn admit(&self, stage: Stage, arrivals: &Arrivals) -> Result<Admitted<'_>, RequestError> {
         let gate = &self.gates[stage as usize];
         let limit = gate.limit.load(Relaxed);
         if limit != UNLIMITED {

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::Timing;
 use quorate_core::{NodeId, Policy, StateMachine};
 use quorate_paxos::Lease as PaxosLease;
+use quorate_placement::Timing;
 use quorate_raft::{Lease as RaftLease, RaftConfig};
 use quorate_switch::{SwitchableConfig, SwitchableLog};
 
@@ -13,12 +13,12 @@ use crate::host::LogConfig;
 use crate::log::machines::Machines;
 
 /// The defaults of Raft and Multi-Paxos.
-pub(crate) const DEFAULT_TIMING: Timing = Timing {
+pub const DEFAULT_TIMING: Timing = Timing {
     election_timeout: Duration::from_millis(300),
     lease_drift_ppm: None,
 };
 
-pub(crate) fn raft_config(voters: &[NodeId], timing: Timing) -> RaftConfig {
+pub fn raft_config(voters: &[NodeId], timing: Timing) -> RaftConfig {
     let mut config = RaftConfig::for_voters(voters);
     config.election_timeout = timing.election_timeout;
     config.heartbeat_interval = config.heartbeat_interval.min(timing.election_timeout / 6);
@@ -43,7 +43,7 @@ impl<S: StateMachine> LogConfig<S> {
     }
 
     /// Describes a log that was founded with this `policy`, and has reached this `generation`.
-    pub(crate) fn with_timing(
+    pub fn with_timing(
         policy: Policy,
         generation: u32,
         voters: &[NodeId],

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{Life, NodeId};
-use quorate_host::{Greeting, HostHeartbeats, LogFrame, LogName, LogPeers, Outcome};
+use quorate_engine::{Greeting, HostHeartbeats, LogFrame, LogName, LogPeers, Outcome};
 use quorate_transport::{
     ConnectionId, CredentialVerifier, Frame, Lane, Received, Sink, Transport, Verdict,
 };

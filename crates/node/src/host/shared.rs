@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{ClusterId, Incarnation, Life, NodeId};
-use quorate_host::{Settings, open_beside_first_log};
+use quorate_engine::{Settings, open_beside_first_log};
 use quorate_journal::JournalError;
 use quorate_transport::{
     CredentialVerifier, Encounter, PeerRefused, PeerVerifier, Port, PortUser, Transport, Verdict,

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_core::Mark;
+use quorate_engine::{LogDirectory, LogName, OpenedLogs, SharedJournal};
 use quorate_handoff::{Observer, Publisher, watermark};
-use quorate_host::{LogDirectory, LogName, OpenedLogs, SharedJournal};
 use quorate_journal::{JournalError, JournalEvent, JournalRecord, JournalThread, StreamId};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
@@ -176,7 +176,6 @@ impl SharedWriter {
     }
 
     /// Returns [`JournalThread::finished_work`].
-    #[cfg(feature = "embedded")]
     pub(crate) fn finished_work(&self) -> u64 {
         self.thread.finished_work()
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::parts::MemberMap;
 use quorate_core::{Incarnation, Instant, Life, NodeId, StateMachine};
-use quorate_host::{
+use quorate_engine::{
     Admission, Credentials, Ending, FoundingError, HistoryStatus, OlderIntroduction, Outcome,
     Standing, View,
 };
@@ -34,13 +34,13 @@ const TICK: Duration = Duration::from_millis(100);
 const FOUNDING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Verifier of the peers of one member.
-pub(crate) struct Verifier {
+pub struct Verifier {
     /// `None` once the member has ended, because another process may use its directory.
     admission: Mutex<Option<Admission<AnyDisk>>>,
     /// Error of the disk. Nothing is decided after it, and each call reports it again.
     failure: OnceLock<JournalError>,
     view: watch::Sender<View>,
-    pub(crate) status: watch::Sender<HistoryStatus>,
+    pub status: watch::Sender<HistoryStatus>,
     /// `None` if the member writes to disk.
     replaced: Option<ReplacedDisks>,
     pub(crate) contacts: Contacts,

@@ -3,11 +3,12 @@
 use std::fmt;
 
 use bytes::Bytes;
-use quorate_core::{Position, SnapshotSource, SnapshotStream};
+use quorate_core::{Position, SnapshotSource};
+use quorate_replica::SnapshotStream;
 
 /// Copy of a member's state at one log index. Later writes do not change it.
 ///
-/// [`Restored::read`](quorate_core::Restored::read) reads the chunks, in order.
+/// [`Restored::read`](quorate_replica::Restored::read) reads the chunks, in order.
 pub struct Backup<P> {
     pub(crate) position: Position,
     pub(crate) digest: u64,
@@ -20,7 +21,7 @@ impl<P: SnapshotSource> Backup<P> {
         self.position
     }
 
-    /// Returns the digest of the state. [`Restored::digest`](quorate_core::Restored::digest) returns the same after a correct
+    /// Returns the digest of the state. [`Restored::digest`](quorate_replica::Restored::digest) returns the same after a correct
     /// copy.
     pub const fn digest(&self) -> u64 {
         self.digest

@@ -1,7 +1,7 @@
 //! Condition of this member's data, for the operator and for the handles of the member.
 
 use quorate_core::{Position, RequestError, SessionId, StateMachine};
-use quorate_host::engine::CopyStatus;
+use quorate_engine::CopyStatus;
 use tokio::sync::oneshot;
 
 use crate::log::node::Node;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use quorate_core::{
-    Configuration, DiskSpace, Health, Incarnation, Life, NodeId, Position, SnapshotFetch,
-    SnapshotMeta, StateMachine, Status, TransferReason,
+    Configuration, Incarnation, Life, NodeId, Position, SnapshotMeta, StateMachine, Status,
 };
-use quorate_host::engine::JournalStatus;
+use quorate_engine::JournalStatus;
+use quorate_replica::{DiskSpace, Health, SnapshotFetch, TransferReason};
 use tokio::sync::watch;
 
 use crate::log::node::Node;

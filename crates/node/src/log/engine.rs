@@ -4,11 +4,14 @@ use std::sync::Arc;
 use std::task::Context;
 
 use quorate_core::{
-    Configuration, Instant, Life, Mark, NodeId, Position, ReplicatedLog, StateMachine, StateNote,
+    Configuration, Instant, Life, Mark, NodeId, Position, ReplicatedLog, StateMachine,
 };
-use quorate_host::engine::{Accepting, CopyStatus, End, Engine, EngineConfig, Inputs, Shares};
-use quorate_host::{Admission, LoadedState, RecoveryError, Store, View};
+use quorate_engine::{
+    Accepting, Admission, CopyStatus, End, Engine, EngineConfig, Inputs, LoadedState,
+    RecoveryError, Shares, Store, View,
+};
 use quorate_journal::{Journal, SnapshotStore};
+use quorate_replica::StateNote;
 use quorate_transport::Lane;
 
 use crate::error::StopReason;
@@ -130,7 +133,7 @@ fn recover<L: ReplicatedLog + Send + 'static, S: StateMachine>(
 ) -> Recovery<S> {
     let (config, budget) = (&parts.config, parts.config.replica.budget);
     let log = L::within(log(config.id, store.life()), &lane_limits::log(config));
-    let decode = L::decoders(&log).message;
+    let decode = L::message_decoder::<quorate_replica::ReplicaEnvelope>(&log);
     let mut replica_config = config.replica.clone();
     if let Some(bandwidth) = &parts.bandwidth {
         let limit = &mut replica_config.snapshot_bytes_per_second;

@@ -1,9 +1,8 @@
 //! One page of a feed: from the log, or from the entries on disk.
 
-use quorate_core::{
-    AppliedCommands, Position, Replica, ReplicatedLog, RequestError, StateMachine, StoredCommands,
-};
+use quorate_core::{Position, ReplicatedLog, RequestError, StateMachine};
 use quorate_journal::{SnapshotError, SnapshotStore};
+use quorate_replica::{AppliedCommands, Replica, StoredCommands};
 
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::knob::Knob;
@@ -13,7 +12,7 @@ use crate::runtime::tasks::spawn_blocking;
 const PAGE_BYTES: Knob = Knob::new("page of a feed", 256 << 10, 64);
 
 /// Place of the commands that a reader has asked for.
-pub(crate) enum FeedPage {
+pub enum FeedPage {
     Log(AppliedCommands),
     /// The log has dropped them. The reader's own task looks for them, so that no write waits.
     Disk(StoredCommands, SnapshotStore<AnyDisk>),
@@ -37,10 +36,7 @@ impl FeedPage {
     ///
     /// # Errors
     /// `busy` if too many files are open, and [`RequestError::Stopped`] if the runtime ends.
-    pub(crate) async fn read(
-        self,
-        busy: RequestError,
-    ) -> Result<Option<AppliedCommands>, RequestError> {
+    pub async fn read(self, busy: RequestError) -> Result<Option<AppliedCommands>, RequestError> {
         let (stored, store) = match self {
             Self::Log(found) => return Ok(Some(found)),
             Self::Dropped => return Ok(None),

@@ -5,8 +5,8 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use quorate_core::parts::earlier;
 use quorate_core::{Mark, Participation, StateMachine};
+use quorate_engine::{Accepting, Notice};
 use quorate_handoff::{BatchReceiver, Closed, Ended, Observer};
-use quorate_host::engine::{Accepting, Notice};
 
 use crate::error::StopReason;
 use crate::log::engine::Wait;

@@ -5,12 +5,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_core::{
-    Clock, Health, HostContact, Instant, LastSegment, Mark, NodeId, Participation, Position,
-    Report, SenderInfo, SnapshotMeta, TransferProgress, TransferReason,
+    Instant, LastSegment, Mark, NodeId, Participation, Position, Report, SenderInfo, SnapshotMeta,
 };
-use quorate_host::engine::{Accepting, Counters, End, Io, Outgoing, Update};
-use quorate_host::{Pressure, Standing};
+use quorate_engine::{Accepting, Counters, End, Io, Outgoing, Pressure, Standing, Update};
 use quorate_journal::{JournalError, JournalRecord};
+use quorate_replica::{
+    Clock, Health, HostContact, SharedSegment, TransferProgress, TransferReason,
+};
 use quorate_transport::{Frame, Lane};
 
 use crate::error::StopReason;

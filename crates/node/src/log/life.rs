@@ -7,8 +7,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use quorate_core::{RequestError, StateMachine};
+use quorate_engine::{Failure, NoRepair, Repairs};
 use quorate_handoff::{BatchReceiver, batch_queue, watermark};
-use quorate_host::{Failure, NoRepair, Repairs};
 use quorate_journal::{JournalError, Keep};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -71,7 +71,6 @@ pub(crate) async fn open<S: StateMachine>(
         leadership: publisher.leadership.subscribe(),
         watchers: Arc::downgrade(&publisher.watchers),
         burst_bytes: Arc::clone(&publisher.burst_bytes),
-        #[cfg(feature = "embedded")]
         turns: publisher.turns.clone(),
         memory_room: publisher.memory_room.clone(),
         ended: ended.subscribe(),

@@ -2,11 +2,11 @@
 
 use std::io;
 
-use quorate_host::KeptState;
+use quorate_engine::KeptState;
 
 /// Maker of empty machines, which may also keep one from a clean stop to the next start. All calls
 /// may block.
-pub(crate) trait Machines<S>: Send + Sync {
+pub trait Machines<S>: Send + Sync {
     /// Creates the state before the first command.
     fn empty(&self) -> io::Result<S>;
 

@@ -10,8 +10,8 @@ use quorate_core::{
     Halted, NodeId, Position, ReadOptions, ReadStamp, RequestError, SessionCall, SessionError,
     SessionId, SnapshotSource, StateMachine, Timestamp,
 };
+use quorate_engine::{HistoryId, Standing};
 use quorate_handoff::{BatchSender, Publisher, PushError};
-use quorate_host::{HistoryId, Standing};
 use quorate_transport::{Faults, LaneStatus, Transport};
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
@@ -38,11 +38,11 @@ use crate::runtime::system::random;
 /// Clones are cheap and share the member. Dropping the last clone stops it, as [`Node::stop`] does. A [`Host`](crate::Host) holds a
 /// clone of each of its logs.
 pub struct Node<S: StateMachine> {
-    pub(crate) handle: Arc<Handle<S>>,
+    pub handle: Arc<Handle<S>>,
 }
 
 /// State shared by all clones of a [`Node`].
-pub(crate) struct Handle<S: StateMachine> {
+pub struct Handle<S: StateMachine> {
     pub(crate) clients: BatchSender<Request<S>>,
     /// Raising or dropping it stops the member.
     pub(crate) stop: Mutex<Publisher>,
@@ -58,9 +58,8 @@ pub(crate) struct Handle<S: StateMachine> {
     pub(crate) ended: watch::Receiver<Option<(StopReason, LogFailure)>>,
     pub(crate) halted: HaltedAt,
     /// [`StateMachine::version_in_use`] after the last iteration of the event loop.
-    pub(crate) version: Arc<AtomicU16>,
+    pub version: Arc<AtomicU16>,
     pub(crate) burst_bytes: Arc<AtomicU64>,
-    #[cfg(feature = "embedded")]
     pub(crate) turns: super::turns::Turns,
     pub(crate) refusal: RequestLimits,
     #[cfg(feature = "metrics")]
@@ -68,16 +67,15 @@ pub(crate) struct Handle<S: StateMachine> {
 }
 
 /// Parts of a [`Handle`] that are new after a host has started the member again.
-pub(crate) struct Run {
+pub struct Run {
     pub(crate) connections: Arc<dyn Connections>,
     pub(crate) links: Arc<Links>,
-    pub(crate) verifier: Arc<Verifier>,
+    pub verifier: Arc<Verifier>,
     pub(crate) file_check: LastCheck,
     pub(crate) applying: Applying,
     /// Set once this run has ended, and the host prepares the next one.
     pub(crate) is_restarting: AtomicBool,
     /// Mode that the keeper has set. The next run begins with that of the config again.
-    #[cfg_attr(not(feature = "embedded"), allow(dead_code, reason = "for the keeper"))]
     pub(crate) mode: Mutex<Option<quorate_core::ReplicationMode>>,
 }
 
@@ -86,7 +84,7 @@ impl Run {
     ///
     /// # Errors
     /// [`RequestError::NotLeader`] until the member has founded or joined a history.
-    pub(crate) fn history(&self) -> Result<Option<HistoryId>, RequestError> {
+    pub fn history(&self) -> Result<Option<HistoryId>, RequestError> {
         let status = self.verifier.status.borrow();
         let is_known = status.id.is_some() || status.standing != Standing::Empty;
         is_known.then_some(status.id).ok_or(NO_ANSWER)
@@ -94,7 +92,7 @@ impl Run {
 }
 
 impl<S: StateMachine> Handle<S> {
-    pub(crate) fn run(&self) -> Arc<Run> {
+    pub fn run(&self) -> Arc<Run> {
         Arc::clone(&self.run.borrow())
     }
 
@@ -320,7 +318,7 @@ impl<S: StateMachine> Node<S> {
     }
 
     /// Commits and applies an entry without effect: it closes a session that does not exist.
-    pub(crate) async fn touch(&self) -> Result<(), RequestError> {
+    pub async fn touch(&self) -> Result<(), RequestError> {
         match self.close_session(SessionId::ZERO).await {
             Err(RequestError::Session(_)) => Ok(()),
             outcome => outcome,
@@ -445,7 +443,7 @@ impl<S: StateMachine> Node<S> {
     }
 
     /// Returns the shortest time after which a rejected request may succeed.
-    pub(crate) fn retry_after(&self) -> Duration {
+    pub fn retry_after(&self) -> Duration {
         self.handle.refusal.retry_after
     }
 
@@ -479,7 +477,7 @@ impl<S: StateMachine> Node<S> {
     }
 
     /// Queues a request for the event loop.
-    pub(crate) fn push(&self, request: Request<S>) -> Result<(), RequestError> {
+    pub fn push(&self, request: Request<S>) -> Result<(), RequestError> {
         let RequestLimits { retry_after, .. } = self.handle.refusal;
         let weight = request.weight();
         let memory = self.handle.memory.as_ref();

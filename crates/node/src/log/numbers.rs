@@ -8,7 +8,8 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorate_core::{SessionCall, SessionId, SessionLimits};
+use quorate_core::{SessionCall, SessionId};
+use quorate_replica::SessionLimits;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 

@@ -1,22 +1,22 @@
 //! Functions that look at a replica after each turn of its event loop.
 
-use quorate_core::{
-    EntryStamp, Position, Replica, ReplicatedLog, SnapshotStream, StateMachine, Status,
-};
+use quorate_core::snapshot_format::EntryStamp;
+use quorate_core::{Position, ReplicatedLog, StateMachine, Status};
 use quorate_journal::SnapshotStore;
+use quorate_replica::{Replica, SnapshotStream};
 
 use super::feed_page::FeedPage;
 use crate::runtime::any_disk::AnyDisk;
 
 /// Snapshot files of a log.
-pub(crate) type Files = SnapshotStore<AnyDisk>;
+pub type Files = SnapshotStore<AnyDisk>;
 
 /// Function that is called after each turn until it returns `false`. It must not block. The end of
 /// the event loop drops it.
 pub(crate) type Observer<S> = Box<dyn FnMut(&dyn Observed<S>, &Files) -> bool + Send>;
 
 /// A [`Replica`] of any protocol.
-pub(crate) trait Observed<S: StateMachine> {
+pub trait Observed<S: StateMachine> {
     fn status(&self) -> Status;
     fn applied(&self) -> Position;
     fn applied_stamp(&self) -> Option<EntryStamp>;

@@ -6,7 +6,7 @@ use quorate_core::{
     Change, ChangeError, Epoch, LeadershipError, NodeId, Position, Rejection, Report, RequestError,
     SnapshotMeta, Ticket,
 };
-use quorate_host::engine::Request;
+use quorate_engine::Request;
 use tokio::sync::oneshot;
 
 /// Result of a promotion: the member leads.
@@ -123,7 +123,7 @@ impl From<Rejection> for OrderError {
 pub(crate) type Outcome<T> = oneshot::Sender<Result<T, OrderError>>;
 
 /// Request of an operator.
-pub(crate) enum Order {
+pub enum Order {
     Promote {
         round: Option<u64>,
         force: bool,

@@ -1,11 +1,10 @@
 //! Driver of the engine: it takes the requests of clients and operators, and answers them.
 
 use bytes::Bytes;
-use quorate_core::{
-    Clock, Position, Replica, ReplicatedLog, RequestError, SessionCall, StateMachine, Ticket,
-};
-use quorate_host::engine::{Answer, Driver, Io, Request as Call, SnapshotTask, WriteKind};
+use quorate_core::{Position, ReplicatedLog, RequestError, SessionCall, StateMachine, Ticket};
+use quorate_engine::{Answer, Driver, Io, Request as Call, SnapshotTask, WriteKind};
 use quorate_journal::SnapshotStore;
+use quorate_replica::{Clock, Replica};
 use tokio::sync::oneshot;
 
 use crate::log::backup::Backup;
@@ -26,7 +25,6 @@ pub(crate) struct Outputs<S: StateMachine> {
     waiting: PendingRequests<Waiter<S>>,
     /// Requests for a copy of the state.
     backups: Vec<oneshot::Sender<Option<Backup<S::Snapshot>>>>,
-    #[cfg(feature = "archive")]
     observers: Vec<crate::log::observer::Observer<S>>,
 }
 
@@ -42,7 +40,6 @@ impl<S: StateMachine> Outputs<S> {
             io,
             waiting: PendingRequests::new(),
             backups: Vec::new(),
-            #[cfg(feature = "archive")]
             observers: Vec::new(),
         }
     }
@@ -50,7 +47,6 @@ impl<S: StateMachine> Outputs<S> {
     /// Copies the state for those who asked for it, unless it has to be saved first.
     pub(crate) fn after_turn<L: ReplicatedLog>(&mut self, replica: &Replica<L, S>) {
         self.snapshots.resume();
-        #[cfg(feature = "archive")]
         self.observers
             .retain_mut(|observer| observer(replica, &self.store));
         if replica.is_saving() {
@@ -146,7 +142,6 @@ impl<S: StateMachine> Outputs<S> {
                     tell(answer, writer.thread().mark_beside_logs());
                 }
             }
-            #[cfg(feature = "archive")]
             Request::Observe(observer) => self.observers.push(observer),
             _ => unreachable!("the others are calls"),
         }

@@ -4,9 +4,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_core::{Incarnation, Life, Mark, NodeId};
+use quorate_engine::{
+    FrameHeader, HostHeartbeats, LogName, RecoveryError, Settings, Shares, Store,
+};
 use quorate_handoff::Observer;
-use quorate_host::engine::Shares;
-use quorate_host::{FrameHeader, HostHeartbeats, LogName, RecoveryError, Settings, Store};
 use quorate_journal::{Journal, JournalError, JournalRecord, JournalThread, Keep, StreamId};
 use quorate_transport::{ConnectionId, Frame, Transport, Verdict};
 use tokio::sync::Semaphore;
@@ -54,8 +55,7 @@ impl LogParts {
 
 /// Right of a log to the last part of its journal on a full disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
-#[cfg_attr(not(feature = "policy"), allow(dead_code, reason = "for clusters"))]
-pub(crate) enum LastReserve {
+pub enum LastReserve {
     /// All logs of the journal stop taking entries at the same point.
     Absent,
     /// Its commands leave that part to elections and to the catalog.

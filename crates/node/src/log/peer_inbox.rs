@@ -7,9 +7,10 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use quorate_core::parts::MemberMap;
-use quorate_core::{DecodeError, Message, NodeId, ReplicaMessage, SenderInfo};
+use quorate_core::{DecodeError, Message, NodeId, SenderInfo};
+use quorate_engine::Arrival;
 use quorate_handoff::{BatchReceiver, BatchSender, PushError, batch_queue};
-use quorate_host::engine::Arrival;
+use quorate_replica::ReplicaMessage;
 use quorate_transport::{Lane, LaneLimits, Received, Sink};
 
 /// Memory counted for each message besides its bytes.
@@ -243,8 +244,9 @@ mod tests {
     use std::task::Wake;
 
     use bytes::Bytes;
-    use quorate_core::{Incarnation, Life, ReplicaMessage, Serial, encode};
+    use quorate_core::{Incarnation, Life, Serial, encode};
     use quorate_raft::Message;
+    use quorate_replica::ReplicaMessage;
 
     use super::*;
 

@@ -7,7 +7,7 @@ use quorate_core::Ticket;
 /// An id consists of a slot's index and generation. So the id of an answered request does not match the next request in
 /// the same slot.
 #[derive(Debug)]
-pub(crate) struct PendingRequests<T> {
+pub struct PendingRequests<T> {
     slots: Vec<Slot<T>>,
     /// Index of the first free slot, or the number of slots if none is free.
     free: u32,
@@ -28,7 +28,7 @@ enum Content<T> {
 }
 
 impl<T> PendingRequests<T> {
-    pub(crate) const fn new() -> Self {
+    pub const fn new() -> Self {
         Self {
             slots: Vec::new(),
             free: 0,
@@ -37,7 +37,7 @@ impl<T> PendingRequests<T> {
     }
 
     /// Adds a request and returns its id.
-    pub(crate) fn insert(&mut self, request: T) -> Ticket {
+    pub fn insert(&mut self, request: T) -> Ticket {
         let index = self.free;
         self.open += 1;
         let content = Content::Pending(request);
@@ -57,7 +57,7 @@ impl<T> PendingRequests<T> {
     }
 
     /// Removes and returns the request, if it is still pending.
-    pub(crate) fn take(&mut self, ticket: Ticket) -> Option<T> {
+    pub fn take(&mut self, ticket: Ticket) -> Option<T> {
         let index = ticket.0 as u32;
         let slot = self.slots.get_mut(index as usize)?;
         let current = u64::from(slot.generation) == ticket.0 >> 32;

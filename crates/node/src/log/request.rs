@@ -8,7 +8,7 @@ use quorate_core::{
     Instant, LinkStatus, NodeId, PeerStatus, Position, ReadOptions, ReadStamp, ReplicationMode,
     RequestError, SessionId, SnapshotMeta, StateMachine, Timestamp,
 };
-pub(crate) use quorate_host::engine::WriteKind;
+pub use quorate_engine::WriteKind;
 use quorate_journal::JournalError;
 use tokio::sync::oneshot;
 
@@ -73,7 +73,7 @@ pub(crate) type OpenAnswer = oneshot::Sender<Result<SessionId, RequestError>>;
 pub(crate) type CloseAnswer = oneshot::Sender<Result<(), RequestError>>;
 
 /// Request of a client.
-pub(crate) enum Request<S: StateMachine> {
+pub enum Request<S: StateMachine> {
     Write {
         kind: WriteKind,
         command: Bytes,
@@ -140,11 +140,9 @@ pub(crate) enum Request<S: StateMachine> {
         outcome: Outcome<SnapshotMeta>,
     },
     Order(Order),
-    #[cfg(feature = "archive")]
     Observe(crate::log::observer::Observer<S>),
     /// Request of a keeper that has no answer.
-    #[cfg_attr(not(feature = "embedded"), allow(dead_code, reason = "for the keeper"))]
-    Tell(quorate_host::engine::Request),
+    Tell(quorate_engine::Request),
 }
 
 impl<S: StateMachine> Request<S> {
@@ -158,7 +156,6 @@ impl<S: StateMachine> Request<S> {
                 Self::Write { command, .. } => command.len(),
                 Self::Read { query, .. } => size_of_val(&**query),
                 Self::Inspect { look } => size_of_val(&**look),
-                #[cfg(feature = "archive")]
                 Self::Observe(_) => 0,
                 Self::Open { .. }
                 | Self::Close { .. }
@@ -186,7 +183,6 @@ impl<S: StateMachine> Request<S> {
             Self::Open { answer, .. } => fail(answer, failure),
             Self::Close { answer, .. } | Self::Switch { answer } => fail(answer, failure),
             Self::Read { query, .. } => query(Err(failure)),
-            #[cfg(feature = "archive")]
             Self::Observe(_) => {}
             // The dropped sender tells the client.
             Self::Inspect { .. }

@@ -21,7 +21,7 @@ use crate::{Applied, SessionConfig};
 const ABANDONED_MAX: usize = 3;
 const EXPIRED: RequestError = RequestError::Session(SessionError::Expired);
 /// Error of a request that got no answer, and has had no effect that matters.
-pub(crate) const NO_ANSWER: RequestError = RequestError::NotLeader {
+pub const NO_ANSWER: RequestError = RequestError::NotLeader {
     leader: None,
     epoch: Epoch {
         round: 0,
@@ -29,7 +29,7 @@ pub(crate) const NO_ANSWER: RequestError = RequestError::NotLeader {
     },
 };
 /// First pause before the next member is asked, if one cannot serve at the moment.
-pub(crate) const PAUSE: Duration = Duration::from_millis(20);
+pub const PAUSE: Duration = Duration::from_millis(20);
 /// Longest such pause. It is short, because it delays the first request after an election.
 const PAUSE_MAX: Duration = Duration::from_millis(160);
 /// Longest pause that grows from refusals for overload, without its jitter.
@@ -37,13 +37,13 @@ const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// Kind of a request, for the choice of a member.
 #[derive(Clone, Copy)]
-pub(crate) enum Access {
+pub enum Access {
     Read,
     Write,
 }
 
 /// A member that takes the requests of a session, in this process or in another one.
-pub(crate) trait Endpoint: Send + Sync + 'static {
+pub trait Endpoint: Send + Sync + 'static {
     type Reply;
 
     /// Returns `false` for a place in the list that no member takes at present.
@@ -75,7 +75,7 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
 }
 
 /// The members that a client asks, and its session.
-pub(crate) struct Retrying<E> {
+pub struct Retrying<E> {
     shared: Arc<Shared<E>>,
     /// At most one for each runtime, because the runtime of another caller may stand still.
     openings: Mutex<Vec<Opening>>,
@@ -127,7 +127,7 @@ struct Attempts<'a, E> {
 }
 
 impl<E: Endpoint> Retrying<E> {
-    pub(crate) fn new(members: Vec<E>, config: SessionConfig) -> Self {
+    pub fn new(members: Vec<E>, config: SessionConfig) -> Self {
         Self {
             shared: Arc::new(Shared {
                 members,
@@ -140,15 +140,15 @@ impl<E: Endpoint> Retrying<E> {
         }
     }
 
-    pub(crate) fn members(&self) -> &[E] {
+    pub fn members(&self) -> &[E] {
         &self.shared.members
     }
 
-    pub(crate) fn config(&self) -> &SessionConfig {
+    pub fn config(&self) -> &SessionConfig {
         &self.shared.config
     }
 
-    pub(crate) fn session(&self) -> SessionId {
+    pub fn session(&self) -> SessionId {
         self.shared.sessions.last_id()
     }
 
@@ -159,7 +159,7 @@ impl<E: Endpoint> Retrying<E> {
     }
 
     /// Applies a command exactly once.
-    pub(crate) async fn apply(
+    pub async fn apply(
         &self,
         version: u16,
         command: Bytes,
@@ -235,7 +235,7 @@ impl<E: Endpoint> Retrying<E> {
     }
 
     /// Repeats a request that changes nothing, and waits `timeout` for each member.
-    pub(crate) async fn read<'a, T, F>(
+    pub async fn read<'a, T, F>(
         &'a self,
         timeout: Duration,
         ask: impl Fn(&'a E) -> F,
@@ -250,7 +250,7 @@ impl<E: Endpoint> Retrying<E> {
 
     /// Does the same for a request that may run for long. `ask` gets the time after which it has to
     /// give up on a member that shows no sign of work.
-    pub(crate) async fn read_slowly<'a, T, F>(
+    pub async fn read_slowly<'a, T, F>(
         &'a self,
         ask: impl Fn(&'a E, Duration) -> F,
     ) -> Result<T, RequestError>
@@ -263,7 +263,7 @@ impl<E: Endpoint> Retrying<E> {
     }
 
     /// Closes the sessions that no command uses.
-    pub(crate) async fn close(&self) -> Result<(), RequestError> {
+    pub async fn close(&self) -> Result<(), RequestError> {
         for session in self.shared.sessions.take_unused() {
             let mut attempts = self.shared.attempts(Access::Write)?;
             match attempts.repeat(|member, _| member.close(session)).await {
@@ -507,7 +507,7 @@ fn doubled(time: Duration, times: u8) -> Duration {
     time.saturating_mul(2_u32.saturating_pow(times.into()))
 }
 
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

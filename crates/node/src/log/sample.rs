@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_core::StateMachine;
-use quorate_host::engine::CopyStatus;
+use quorate_engine::CopyStatus;
 use quorate_transport::LaneStatus;
 
 use crate::log::node::Node;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_core::{NodeId, SnapshotMeta};
-use quorate_host::engine::SnapshotTask;
+use quorate_engine::SnapshotTask;
 use tokio::time::Instant;
 
 use crate::runtime::lock;

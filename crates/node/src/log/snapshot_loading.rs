@@ -4,10 +4,10 @@ use std::sync::mpsc;
 use std::thread::{self, Scope};
 
 use bytes::Bytes;
-use quorate_core::{MalformedSnapshot, Restored, SnapshotMeta, StateMachine};
-use quorate_host::Restore;
-use quorate_host::engine::load_snapshot;
+use quorate_core::{MalformedSnapshot, SnapshotMeta, StateMachine};
+use quorate_engine::{Restore, load_snapshot};
 use quorate_journal::{SnapshotChunks, SnapshotError, SnapshotStore};
+use quorate_replica::Restored;
 
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::threads::is_simulated;

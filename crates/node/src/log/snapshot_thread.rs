@@ -5,12 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use quorate_core::{
-    EntryTask, MalformedSnapshot, Restored, Restorer, SnapshotMeta, SnapshotSource, StateMachine,
-};
+use quorate_core::{MalformedSnapshot, Restorer, SnapshotMeta, SnapshotSource, StateMachine};
+use quorate_engine::{Notice, SnapshotFailure, SnapshotIo, SnapshotTask, SnapshotWorker};
 use quorate_handoff::{BatchReceiver, BatchSender, batch_queue};
-use quorate_host::engine::{Notice, SnapshotFailure, SnapshotIo, SnapshotTask, SnapshotWorker};
 use quorate_journal::{SnapshotError, SnapshotStore};
+use quorate_replica::{EntryTask, Restored};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use quorate_host::engine::CopyStatus;
+use quorate_engine::CopyStatus;
 use tokio::time::Instant;
 
 /// Upper bound of the first bucket. Each further one is twice as large.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::{Restorer, StateMachine};
+use quorate_engine::RecoveryError;
 use quorate_handoff::batch_queue;
-use quorate_host::RecoveryError;
 use quorate_journal::{JournalError, StreamId};
 use tracing::Instrument;
 
@@ -188,7 +188,7 @@ impl<S: StateMachine> Log<S> {
             stages: Stages::new(Arc::clone(&self.times)),
             orders: Orders::default(),
             frames: Vec::new(),
-            counters: quorate_host::engine::Counters::ZERO,
+            counters: quorate_engine::Counters::ZERO,
             notes: Notes::default(),
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 
 use quorate_core::{Configuration, Epoch, NodeId, Position, RoleKind, StateMachine, Status};
-use quorate_host::engine::CopyStatus;
+use quorate_engine::CopyStatus;
 use tokio::sync::watch;
 
 use crate::log::comparison;
@@ -25,7 +25,7 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    pub(crate) const fn of(status: &Status) -> Self {
+    pub const fn of(status: &Status) -> Self {
         Self {
             role: status.role,
             epoch: status.epoch,

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use quorate_core::StateMachine;
 use quorate_core::parts::earlier;
+use quorate_engine::{KeptNote, KeptState};
 use quorate_handoff::BatchReceiver;
-use quorate_host::{KeptNote, KeptState};
 use tokio::task::yield_now;
 use tokio::time::timeout;
 

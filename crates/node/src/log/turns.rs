@@ -24,7 +24,6 @@ impl Turns {
     }
 
     /// Returns `true` unless the log has waited for inputs ever since it was last `seen`.
-    #[cfg(feature = "embedded")]
     pub(crate) fn has_moved(&self, seen: &mut u64) -> bool {
         let count = self.0.load(std::sync::atomic::Ordering::Acquire);
         std::mem::replace(seen, count) != count || count % 2 == 1

@@ -13,7 +13,7 @@ use crate::runtime::clock::deadline_after;
 use crate::{Applied, Node};
 
 /// Encodes a command, and logs the cause if that fails.
-pub(crate) fn encode<S: TypedStateMachine>(command: &S::Command) -> Result<Bytes, RequestError> {
+pub fn encode<S: TypedStateMachine>(command: &S::Command) -> Result<Bytes, RequestError> {
     buffers::short_lived(&|bytes| S::ENCODING.write(command, bytes)).map_err(|error| {
         tracing::error!(%error, "command not proposed");
         RequestError::UNDECODABLE
@@ -48,7 +48,7 @@ impl<S: TypedStateMachine> Node<S> {
     ///
     /// # Errors
     /// [`RequestError::OLDER_MEMBER`] unless every member has reported the version within
-    /// [`request_timeout`](quorate_core::ReplicaConfig::request_timeout). Otherwise as
+    /// [`request_timeout`](quorate_replica::ReplicaConfig::request_timeout). Otherwise as
     /// [`Node::propose`].
     ///
     /// # Cancel safety
@@ -71,7 +71,7 @@ impl<S: TypedStateMachine> Node<S> {
 
 impl<S: StateMachine> Node<S> {
     /// Proposes a command that needs `version` to be in force.
-    pub(crate) fn propose_of(
+    pub fn propose_of(
         &self,
         kind: WriteKind,
         version: u16,

@@ -2,9 +2,9 @@
 
 use std::time::UNIX_EPOCH;
 
-use quorate_cluster::metrics::{Form, Metrics, Value};
 use quorate_core::{RoleKind, StateMachine};
-use quorate_host::engine::CopyStatus;
+use quorate_engine::CopyStatus;
+use quorate_placement::metrics::{Form, Metrics, Value};
 use quorate_transport::LaneStatus;
 use tokio::time::timeout;
 

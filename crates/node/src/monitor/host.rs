@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use quorate_cluster::metrics::{Form, Metrics, Scope};
+use quorate_placement::metrics::{Form, Metrics, Scope};
 use quorate_transport::LaneStatus;
 #[cfg(feature = "tls")]
 use quorate_transport::{Network, ServerTls};

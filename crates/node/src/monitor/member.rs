@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use quorate_cluster::metrics::Form;
 use quorate_core::StateMachine;
+use quorate_placement::metrics::Form;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
@@ -128,7 +128,7 @@ impl<S: StateMachine> MemberProbes<S> {
             probed.push((name, node.as_ref().map(|node| node as &dyn Probed)));
         }
         self.readiness
-            .check(&probed, |_| quorate_cluster::Excuse::None)
+            .check(&probed, |_| quorate_placement::Excuse::None)
             .await?;
         // The first list may be from a state that had not caught up.
         let is_checked = |name: &String| logs.iter().any(|(other, _)| other == name);

@@ -20,9 +20,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::Health;
-use quorate_cluster::metrics::Form;
 use quorate_core::NodeId;
+use quorate_placement::Health;
+use quorate_placement::metrics::Form;
 
 pub use self::connections::serve;
 pub use self::host::HostSample;

@@ -7,7 +7,7 @@ use quorate_core::{
     Batch, Committed, Epoch, Generation, Mark, Position, ReplicatedLog, SnapshotMeta, StateMachine,
     VisitBatches,
 };
-use quorate_host::StoredHistory;
+use quorate_engine::StoredHistory;
 use quorate_journal::{FoundersFile, SnapshotStore, inspect_remains};
 use serde::{Deserialize, Serialize};
 
@@ -18,22 +18,22 @@ use crate::runtime::any_disk::AnyDisk;
 
 /// Consecutive entries, committed or not.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Run {
-    pub(crate) first: Position,
+pub struct Run {
+    pub first: Position,
     /// Epoch in which they were proposed.
-    pub(crate) epoch: Epoch,
+    pub epoch: Epoch,
     /// As [`ReplicatedLog::ballot_at`].
-    pub(crate) ballot: Option<Epoch>,
-    pub(crate) batch: Batch,
+    pub ballot: Option<Epoch>,
+    pub batch: Batch,
 }
 
 impl Run {
-    pub(crate) fn last(&self) -> Position {
+    pub fn last(&self) -> Position {
         self.first.plus(self.batch.len()).prev()
     }
 
     /// Returns its entries from `first` to `last`, for a state that takes them as committed.
-    pub(crate) fn part(&self, first: Position, last: Position) -> Committed {
+    pub fn part(&self, first: Position, last: Position) -> Committed {
         let offset = |at: Position| at.get() - self.first.get();
         Committed {
             first,
@@ -54,19 +54,19 @@ impl VisitBatches for Run {
 }
 
 /// Contents of the files of a log.
-pub(crate) struct StoredEntries {
-    pub(crate) history: StoredHistory,
-    pub(crate) snapshot: Option<SnapshotMeta>,
+pub struct StoredEntries {
+    pub history: StoredHistory,
+    pub snapshot: Option<SnapshotMeta>,
     /// Generation of that snapshot, unless it is the first.
-    pub(crate) generation: Option<Generation>,
-    pub(crate) runs: Vec<Run>,
+    pub generation: Option<Generation>,
+    pub runs: Vec<Run>,
 }
 
 /// Reads the log whose files are in `disk`, and changes nothing. Fails at any damage.
 ///
 /// Only a replay tells the members and the generation at the newest snapshot, so `load` builds a
 /// machine for that.
-pub(crate) fn read_entries<L: ReplicatedLog, S: StateMachine>(
+pub fn read_entries<L: ReplicatedLog, S: StateMachine>(
     dir: &Path,
     disk: &AnyDisk,
     records: &[(Mark, Bytes)],

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use quorate_core::{Epoch, Position, ReplicatedLog, RestoreError, StateMachine};
-use quorate_host::{LogDisk, LogName, StoppedDirectory, StoredHistory};
+use quorate_engine::{LogDisk, LogName, StoppedDirectory, StoredHistory};
 use quorate_journal::{FoundersFile, SetAside, inspect_remains};
 
 use super::{Entries, Files, Newest, Restore, StoppedMember, failed, read, restore, set_founders};
@@ -57,7 +57,7 @@ impl StoppedLogs {
     }
 
     /// Does the same with another function for the snapshots.
-    pub(crate) fn read_with<L: ReplicatedLog<Config: Clone>, S: StateMachine>(
+    pub fn read_with<L: ReplicatedLog<Config: Clone>, S: StateMachine>(
         &self,
         name: &str,
         log: L::Config,

@@ -14,7 +14,7 @@ use crate::runtime::lock;
 
 /// A disk of any kind. Threads can share it, although a [`Disk`] need not be `Sync`: each call works on a clone.
 #[derive(Clone)]
-pub(crate) struct AnyDisk(Arc<Mutex<dyn Files + Send>>);
+pub struct AnyDisk(Arc<Mutex<dyn Files + Send>>);
 
 impl std::fmt::Debug for AnyDisk {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -23,7 +23,7 @@ impl std::fmt::Debug for AnyDisk {
 }
 
 /// An open file of any disk.
-pub(crate) struct AnyFile(Box<dyn DiskFile + Send>);
+pub struct AnyFile(Box<dyn DiskFile + Send>);
 
 impl AnyFile {
     pub(super) fn new(file: impl DiskFile + Send + 'static) -> Self {

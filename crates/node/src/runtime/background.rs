@@ -19,7 +19,7 @@ use super::tasks::boxed;
 use super::threads::is_simulated;
 
 /// Returns the current runtime if it has worker threads, and otherwise the [`spare_runtime`].
-pub(crate) fn steady_runtime() -> Handle {
+pub fn steady_runtime() -> Handle {
     Handle::try_current()
         .ok()
         .filter(|current| current.runtime_flavor() != RuntimeFlavor::CurrentThread)
@@ -29,7 +29,7 @@ pub(crate) fn steady_runtime() -> Handle {
 
 /// Returns a runtime with one worker, which begins with its first use and ends with the process.
 /// `None` if the system cannot start it at present, and in a simulation.
-pub(crate) fn spare_runtime() -> Option<Handle> {
+pub fn spare_runtime() -> Option<Handle> {
     static SPARE: Mutex<Option<Runtime>> = Mutex::new(None);
     if is_simulated() {
         return None;
@@ -44,12 +44,12 @@ pub(crate) fn spare_runtime() -> Option<Handle> {
 }
 
 /// Starts a task on the [`steady_runtime`]. It may still be dropped with that runtime.
-pub(crate) fn spawn_steady(work: impl Future<Output = ()> + Send + 'static) {
+pub fn spawn_steady(work: impl Future<Output = ()> + Send + 'static) {
     steady_runtime().spawn(boxed(work));
 }
 
 /// Starts such a task, which ends when the returned future is dropped. Fails if its runtime ends.
-pub(crate) fn in_task<T: Send + 'static>(
+pub fn in_task<T: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
 ) -> impl Future<Output = Result<T, RequestError>> {
     let mut task = JoinSet::new();
@@ -59,10 +59,7 @@ pub(crate) fn in_task<T: Send + 'static>(
 
 /// Sends `item`, or drops it if the queue is closed. A task waits for a full queue, because the
 /// queue would also give its free places to waiting futures that are not polled.
-pub(crate) fn enqueue<T: Send + 'static>(
-    queue: &Sender<T>,
-    item: T,
-) -> impl Future<Output = ()> + use<T> {
+pub fn enqueue<T: Send + 'static>(queue: &Sender<T>, item: T) -> impl Future<Output = ()> + use<T> {
     let waiting = match queue.try_send(item) {
         Err(TrySendError::Full(item)) => {
             let queue = queue.clone();
@@ -86,7 +83,7 @@ fn output_of<T>(joined: Option<Result<T, JoinError>>) -> Result<T, RequestError>
 }
 
 /// At most one task of a stream, which ends when this is dropped.
-pub(crate) struct Background<T>(Option<(Id, JoinSet<T>)>);
+pub struct Background<T>(Option<(Id, JoinSet<T>)>);
 
 impl<T> Default for Background<T> {
     fn default() -> Self {
@@ -96,7 +93,7 @@ impl<T> Default for Background<T> {
 
 impl<T: Send + 'static> Background<T> {
     /// Polls the task, and begins it if there is none on `runtime`. Fails if that has ended.
-    pub(crate) fn poll<F: Future<Output = T> + Send + 'static>(
+    pub fn poll<F: Future<Output = T> + Send + 'static>(
         &mut self,
         context: &mut Context<'_>,
         runtime: &Handle,

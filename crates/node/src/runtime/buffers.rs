@@ -20,12 +20,12 @@ thread_local! {
 type Write<'a> = &'a dyn Fn(&mut Vec<u8>) -> Result<(), EncodingError>;
 
 /// Returns the written bytes in an allocation of their own.
-pub(crate) fn owned(write: Write<'_>) -> Result<Bytes, EncodingError> {
+pub fn owned(write: Write<'_>) -> Result<Bytes, EncodingError> {
     through_scratch(write, Bytes::copy_from_slice)
 }
 
 /// Returns the written bytes, which may share an allocation with others and keep all of it alive.
-pub(crate) fn short_lived(write: Write<'_>) -> Result<Bytes, EncodingError> {
+pub fn short_lived(write: Write<'_>) -> Result<Bytes, EncodingError> {
     through_scratch(write, |small| {
         let mut chunk = take(&CHUNK);
         if chunk.capacity() < small.len() {

@@ -4,7 +4,8 @@ use std::pin::Pin;
 use std::task::Context;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use quorate_core::{Clock, ClockDifference, Instant, Timestamp};
+use quorate_core::{Instant, Timestamp};
+use quorate_replica::{Clock, ClockDifference};
 use tokio::time::{Instant as TokioInstant, Sleep, sleep_until};
 
 #[cfg(feature = "simulation")]
@@ -66,14 +67,14 @@ impl Clocks {
 
 /// Returns the end of a time limit that begins now. [`Duration::MAX`] would overflow the clock, so
 /// no limit is longer than 30 years, as with tokio's own timers.
-pub(crate) fn deadline_after(limit: Duration) -> TokioInstant {
+pub fn deadline_after(limit: Duration) -> TokioInstant {
     const LONGEST: Duration = Duration::from_hours(30 * 365 * 24);
     TokioInstant::now() + limit.min(LONGEST)
 }
 
 /// Returns the time since 1970, or zero if the wall clock is before 1970.
 #[allow(clippy::disallowed_methods, reason = "this is the seam")]
-pub(crate) fn unix_time() -> Duration {
+pub fn unix_time() -> Duration {
     #[cfg(feature = "simulation")]
     if let Some(process) = Process::current() {
         return process.unix_time();
@@ -166,9 +167,8 @@ impl Alarm {
 #[cfg(test)]
 mod tests {
     use std::future::poll_fn;
-    use std::task::Poll;
-
     use std::sync::atomic::{AtomicU64, Ordering};
+    use std::task::Poll;
 
     use super::*;
 

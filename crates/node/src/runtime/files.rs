@@ -1,6 +1,5 @@
 //! Seam for files. In a simulation, the directory of a host is a disk in memory. All calls block.
 #![allow(clippy::disallowed_methods, reason = "this is the seam")]
-#![cfg_attr(not(feature = "embedded"), allow(dead_code, reason = "for clusters"))]
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
@@ -28,7 +27,7 @@ fn simulated(path: &Path) -> Option<(AnyDisk, &str)> {
 }
 
 /// Opens and locks a directory. Creates it if it is missing.
-pub(crate) fn open_directory(dir: &Path) -> Result<AnyDisk, JournalError> {
+pub fn open_directory(dir: &Path) -> Result<AnyDisk, JournalError> {
     #[cfg(feature = "simulation")]
     if let Some(directory) = Directory::at(dir) {
         directory.make();
@@ -38,8 +37,7 @@ pub(crate) fn open_directory(dir: &Path) -> Result<AnyDisk, JournalError> {
 }
 
 /// Creates a directory with its parents, if it is missing.
-#[cfg(feature = "policy")]
-pub(crate) fn create_directory(dir: &Path) -> io::Result<()> {
+pub fn create_directory(dir: &Path) -> io::Result<()> {
     #[cfg(feature = "simulation")]
     if let Some(directory) = Directory::at(dir) {
         directory.make();
@@ -58,7 +56,7 @@ pub(crate) fn read_directory(dir: &Path) -> AnyDisk {
 }
 
 /// Deletes a directory with all its contents, if it exists.
-pub(crate) fn remove_directory(dir: &Path) -> io::Result<()> {
+pub fn remove_directory(dir: &Path) -> io::Result<()> {
     // The folders of machines are real there, too.
     #[cfg(feature = "simulation")]
     if let Some(directory) = Directory::at(dir) {
@@ -77,7 +75,7 @@ pub(crate) fn changed_at(metadata: &fs::Metadata) -> io::Result<Duration> {
     Ok(since.filter(|_| !is_simulated()).unwrap_or_default())
 }
 
-pub(crate) fn exists(path: &Path) -> bool {
+pub fn exists(path: &Path) -> bool {
     match simulated(path) {
         Some((disk, name)) => disk
             .list()
@@ -86,7 +84,7 @@ pub(crate) fn exists(path: &Path) -> bool {
     }
 }
 
-pub(crate) fn is_directory(path: &Path) -> bool {
+pub fn is_directory(path: &Path) -> bool {
     match simulated(path) {
         Some((disk, name)) => exists(path) && disk.open(name).is_err(),
         // The root of a simulated disk has no parent that lists it.
@@ -97,7 +95,7 @@ pub(crate) fn is_directory(path: &Path) -> bool {
 }
 
 /// Creates or empties a file. Waits until no other thread or process has it open so.
-pub(crate) fn create_alone(path: &Path) -> io::Result<AnyFile> {
+pub fn create_alone(path: &Path) -> io::Result<AnyFile> {
     if let Some((disk, name)) = simulated(path) {
         return disk.create(name, 0);
     }
@@ -114,7 +112,7 @@ pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     }
 }
 
-pub(crate) fn remove(path: &Path) -> io::Result<()> {
+pub fn remove(path: &Path) -> io::Result<()> {
     match simulated(path) {
         Some((disk, name)) => disk.remove(name),
         None => fs::remove_file(path),
@@ -151,13 +149,13 @@ pub(crate) fn inherit_owner(dir: &Path) -> io::Result<()> {
 }
 
 /// File that is open for reading.
-pub(crate) struct Reader {
+pub struct Reader {
     pub(crate) file: AnyFile,
     pub(crate) offset: u64,
 }
 
 impl Reader {
-    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+    pub fn open(path: &Path) -> io::Result<Self> {
         let file = match simulated(path) {
             Some((disk, name)) => disk.open(name)?,
             None => AnyFile::new(File::open(path)?),

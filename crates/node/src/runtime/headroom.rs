@@ -15,12 +15,12 @@ use crate::runtime::any_disk::{AnyDisk, AnyFile};
 use crate::runtime::lock;
 
 /// Folder of the machines on disk, in the directory of their host.
-pub(crate) const STATE: &str = "state";
+pub const STATE: &str = "state";
 /// Enough for the commands under way, and for a database to empty a write-ahead log of 4 MiB.
 const HEADROOM_BYTES: u64 = 8 << 20;
 
 /// State on disk that is deleted and built again after a crash. Nothing else may take its space.
-pub(crate) trait Rebuilt: Send + Sync {
+pub trait Rebuilt: Send + Sync {
     /// Returns the size of the deleted files in bytes, or 0 once the state is back.
     fn former_bytes(&self) -> u64;
 

@@ -88,7 +88,6 @@ impl SlowCalls {
 #[derive(Default)]
 pub(crate) struct Applying(Option<(Weak<Shared>, Clocks)>);
 
-#[cfg_attr(not(feature = "embedded"), allow(dead_code, reason = "for the keeper"))]
 impl Applying {
     /// Returns the time for which it has been there. Zero if it is not.
     pub(crate) fn lasted(&self) -> Duration {

@@ -6,22 +6,22 @@
     not(feature = "simulation"),
     allow(dead_code, reason = "for simulations")
 )]
-pub(crate) struct Knob {
+pub struct Knob {
     /// Names it in the report of a failure. Knobs with one name have one value.
     pub(crate) name: &'static str,
     /// The value that users get.
-    pub(crate) usual: usize,
+    pub usual: usize,
     pub(crate) least: usize,
 }
 
 impl Knob {
-    pub(crate) const fn new(name: &'static str, usual: usize, least: usize) -> Self {
+    pub const fn new(name: &'static str, usual: usize, least: usize) -> Self {
         Self { name, usual, least }
     }
 
     /// Returns its value, which stays the same within a process and within a simulated run.
     #[inline]
-    pub(crate) fn get(self) -> usize {
+    pub fn get(self) -> usize {
         #[cfg(feature = "simulation")]
         if let Some(record) = super::simulated::Record::current() {
             return record.value_of(self);
@@ -30,7 +30,7 @@ impl Knob {
     }
 
     #[inline]
-    pub(crate) fn get_u64(self) -> u64 {
+    pub fn get_u64(self) -> u64 {
         self.get() as u64
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use quorate_host::Pressure;
+use quorate_engine::Pressure;
 
 /// Sum of all shares. Its numbers can be a moment old, and order nothing.
 #[derive(Debug)]

@@ -3,45 +3,45 @@
 //! A simulation replaces what lies below `clock`, `system`, `files`, `threads` and `tasks`, and
 //! may lower each `knob`.
 
-pub(crate) mod any_disk;
-pub(crate) mod background;
-pub(crate) mod buffers;
-pub(crate) mod clock;
+pub mod any_disk;
+pub mod background;
+pub mod buffers;
+pub mod clock;
 pub(crate) mod file_check;
-pub(crate) mod files;
+pub mod files;
 pub(crate) mod gather;
-pub(crate) mod headroom;
+pub mod headroom;
 pub(crate) mod heartbeats;
-pub(crate) mod knob;
+pub mod knob;
 pub(crate) mod lane_limits;
 pub(crate) mod links;
 pub(crate) mod memory;
 pub(crate) mod on_demand;
 #[cfg(feature = "simulation")]
-pub(crate) mod simulated;
-pub(crate) mod system;
+pub mod simulated;
+pub mod system;
 pub mod tasks;
-pub(crate) mod threads;
+pub mod threads;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use quorate_host::engine::panic_message;
+use quorate_engine::panic_message;
 use tracing::Span;
 
 use crate::error::StartError;
 
 /// Future of a method of a trait object.
-pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Locks a mutex, also after a panic in another log.
-pub(crate) fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Does work that blocks on the disk.
-pub(crate) async fn blocking<T: Send + 'static, E: Send + 'static>(
+pub async fn blocking<T: Send + 'static, E: Send + 'static>(
     work: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> Result<T, StartError>
 where
@@ -54,7 +54,7 @@ where
 }
 
 /// Returns the result of `work`, or the message of its panic.
-pub(crate) fn catch_panic<T>(work: impl FnOnce() -> T) -> Result<T, String> {
+pub fn catch_panic<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     let done = catch_unwind(AssertUnwindSafe(work));
     #[cfg(feature = "simulation")]
     simulated::pass_standstill();

@@ -6,7 +6,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use quorate_host::Environment;
+use quorate_engine::Environment;
 
 use crate::runtime::clock::unix_time;
 #[cfg(feature = "simulation")]
@@ -14,19 +14,21 @@ use crate::runtime::simulated::Process;
 
 /// Hash map that drops its values in the same order in each run. Destructors wake tasks, so a seed
 /// would not repeat otherwise. Its keys must not be chosen by clients.
-pub(crate) type RepeatableMap<K, V> = HashMap<K, V, BuildHasherDefault<DefaultHasher>>;
+pub type RepeatableMap<K, V> = HashMap<K, V, BuildHasherDefault<DefaultHasher>>;
 
 /// Reads the wall clock and the boot of the host, and draws a seed.
 pub(crate) fn environment() -> Environment {
     Environment::new(unix_time().as_micros() as u64, boot(), random())
 }
 
-/// Draws a random number. The standard library seeds its hashers from the operating system.
+/// Draws a random number, which a simulation repeats with its seed. It is no secret, so use it for
+/// pauses and ids, and not for keys.
 pub fn random() -> u64 {
     #[cfg(feature = "simulation")]
     if let Some(process) = Process::current() {
         return process.random();
     }
+    // The standard library seeds its hashers from the operating system.
     RandomState::new().hash_one(unix_time())
 }
 
@@ -42,7 +44,7 @@ pub(crate) fn suspended() -> Duration {
 }
 
 /// Returns an id of the current boot of the host, or `None` if the system does not tell one.
-pub(crate) fn boot() -> Option<u64> {
+pub fn boot() -> Option<u64> {
     #[cfg(feature = "simulation")]
     if let Some(process) = Process::current() {
         return Some(process.boot);
@@ -54,8 +56,7 @@ pub(crate) fn boot() -> Option<u64> {
 }
 
 /// Returns a fingerprint of the running program: the size and the time of its file. Blocks.
-#[cfg(feature = "policy")]
-pub(crate) fn program() -> u64 {
+pub fn program() -> u64 {
     #[cfg(feature = "simulation")]
     if let Some(process) = Process::current() {
         return process.program;

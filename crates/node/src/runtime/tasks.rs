@@ -83,7 +83,6 @@ pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 }
 
 /// Does the same within a set of tasks.
-#[cfg(feature = "embedded")]
 pub(crate) fn spawn_blocking_in<T: Send + 'static>(
     tasks: &mut tokio::task::JoinSet<T>,
     work: impl FnOnce() -> T + Send + 'static,
@@ -96,8 +95,7 @@ pub(crate) fn spawn_blocking_in<T: Send + 'static>(
 }
 
 /// Does the same for work that blocks, and also waits for other tasks.
-#[cfg(feature = "policy")]
-pub(crate) fn spawn_blocking_future<T: Send + 'static>(
+pub fn spawn_blocking_future<T: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
 ) -> Spawned<T> {
     if is_simulated() {
@@ -108,7 +106,7 @@ pub(crate) fn spawn_blocking_future<T: Send + 'static>(
 
 /// Runs `work` on this thread, while another one takes over the tasks that wait for it. A runtime
 /// with one thread has no other.
-pub(crate) fn leave_worker<T>(work: impl FnOnce() -> T) -> T {
+pub fn leave_worker<T>(work: impl FnOnce() -> T) -> T {
     fn run(work: &mut dyn FnMut()) {
         if has_other_threads() {
             tokio::task::block_in_place(work);

@@ -55,7 +55,7 @@ pub(crate) fn start_journal(
 }
 
 /// Returns `true` within a simulation, where no thread may be started.
-pub(crate) fn is_simulated() -> bool {
+pub fn is_simulated() -> bool {
     cfg_select! {
         feature = "simulation" => Process::current().is_some(),
         _ => false,

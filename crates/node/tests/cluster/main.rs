@@ -10,11 +10,7 @@ mod histories;
 mod hooked;
 mod hosts;
 mod limits;
-#[cfg(feature = "policy")]
-mod managed;
 mod membership;
-#[cfg(feature = "policy")]
-mod neighbours;
 mod on_disk;
 mod panics;
 mod power_loss;
@@ -26,6 +22,5 @@ mod slow_commands;
 mod snapshots;
 mod stopping;
 mod together;
-mod typed;
 mod typed_state;
 mod wiped;

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_core::{Durability, NodeId};
+use quorate_fixtures::files::copy;
 use quorate_node::{Node, NodeConfig, StopReason};
 use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
 use quorate_raft::RaftConfig;
@@ -98,14 +99,6 @@ async fn a_first_primary_in_memory_that_missed_the_founding_needs_both_backups()
     assert_eq!(increment_surely(&primary, "a").await.reply, 1);
     cluster.agree().await;
     cluster.stop().await;
-}
-
-pub(crate) fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
-    }
 }
 
 /// Stops a follower and restores the directory that it had before the last writes.

@@ -14,8 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use quorate::cluster::ChangeState;
-use quorate::{ClusterClient, NodeId};
+use quorate::{ChangeState, ClusterClient, NodeId};
 use tokio::task::JoinSet;
 
 use crate::host::{Host, Sight};

@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use quorate::core::Position;
-use quorate::{ApplyContext, ClusterClient, Queryable, ReadLevel, TypedStateMachine};
+use quorate::{ApplyContext, ClusterClient, Position, Queryable, ReadLevel, TypedStateMachine};
 use serde::{Deserialize, Serialize};
 
 use crate::{LOG, Result};

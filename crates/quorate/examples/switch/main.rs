@@ -15,8 +15,7 @@ use std::sync::atomic::Ordering;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use quorate::cluster::{ChangeState, Log};
-use quorate::{ClusterClient, Policy};
+use quorate::{CatalogLog, ChangeState, ClusterClient, Policy};
 use tokio::task::JoinSet;
 
 use crate::host::{Host, Sight};
@@ -112,7 +111,7 @@ fn run() -> Result<()> {
     Ok(())
 }
 
-fn log_in(sight: &Sight) -> &Log {
+fn log_in(sight: &Sight) -> &CatalogLog {
     sight.catalog.find(LOG).expect("the demo has created it").1
 }
 

@@ -11,8 +11,9 @@ use std::time::{Duration, Instant, SystemTime};
 use std::{env, fs, process};
 
 use quorate::archive::{Archive, Moment, Offline, Restore};
-use quorate::core::{decode_command, encode_command};
-use quorate::{Cluster, ClusterConfig, LogSpec, Position, TestCluster};
+use quorate::{
+    Cluster, ClusterConfig, LogSpec, Position, TestCluster, decode_command, encode_command,
+};
 use tokio::time::sleep;
 
 use crate::shop::{Command, Receipts, Shop};

@@ -1,7 +1,8 @@
 //! Checks that the feed of changes shows exactly the applied commands.
 
 use quorate_core::parts::list_limit;
-use quorate_core::{AppliedCommands, Position, Timestamp};
+use quorate_core::{Position, Timestamp};
+use quorate_replica::AppliedCommands;
 
 use super::{Checkers, Verdict, Violation, fingerprint};
 

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use quorate_core::{
-    ApplyContext, Batch, CommandId, Committed, Epoch, Life, NodeId, Position, Restored,
-    SnapshotSource, StateMachine, Timestamp,
+    ApplyContext, Batch, CommandId, Committed, Epoch, Life, NodeId, Position, SnapshotSource,
+    StateMachine, Timestamp,
 };
+use quorate_replica::Restored;
 
 /// Log time of the first command.
 const START: u64 = 1_700_000_000_000;

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use quorate_core::{
-    Batch, Change, CommandId, Input, Instant, Mark, NodeId, Outbox, Output, ReplicaMessage,
-    ReplicatedLog, SenderInfo, Ticket,
+    Batch, Change, CommandId, Input, Instant, Mark, NodeId, Outbox, Output, ReplicatedLog,
+    SenderInfo, Ticket,
 };
+use quorate_replica::ReplicaMessage;
 
 use super::Model;
 use super::cast::{Cast, Cause, Member, Outcome};

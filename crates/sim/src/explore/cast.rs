@@ -5,9 +5,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
 use quorate_core::{
-    Committed, Epoch, Instant, Life, Mark, NodeId, PersistedState, Position, ReplicaMessage,
-    ReplicatedLog, Retention, RoleKind, SenderInfo, Status,
+    Committed, Epoch, Instant, Life, Mark, NodeId, PersistedState, Position, ReplicatedLog,
+    Retention, RoleKind, SenderInfo, Status,
 };
+use quorate_replica::ReplicaMessage;
 
 use super::fingerprint::{map_numbers, print, readmissions, without};
 use super::replica::{self, History};

@@ -10,10 +10,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    ApplyContext, ByteBudget, Clock, Committed, Effect, Effects, Event, Input, Instant, Life,
-    MalformedSnapshot, Mark, NodeId, Outbox, Output, Participation, PersistedState, ReadLevel,
-    Replica, ReplicaConfig, ReplicaMessage, ReplicatedLog, ReplicationMode, RestoreError, Restored,
-    Retention, SenderInfo, StateMachine, Ticket, Timestamp, forward_log,
+    ApplyContext, ByteBudget, Committed, Input, Instant, Life, MalformedSnapshot, Mark, NodeId,
+    Outbox, Output, Participation, PersistedState, ReadLevel, ReplicatedLog, ReplicationMode,
+    RestoreError, Retention, SenderInfo, StateMachine, Ticket, Timestamp, forward_log,
+};
+use quorate_replica::{
+    Clock, Effect, Effects, Event, Replica, ReplicaConfig, ReplicaMessage, Restored,
 };
 
 use super::Model;

@@ -6,7 +6,8 @@
 use std::collections::HashMap;
 use std::rc::Rc;
 
-use quorate_core::{NodeId, Position, ReplicaMessage};
+use quorate_core::{NodeId, Position};
+use quorate_replica::ReplicaMessage;
 
 use super::cast::{Cast, Cause, Effect, holds};
 use super::choice::{Choice, choose};

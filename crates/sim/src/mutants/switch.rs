@@ -17,6 +17,9 @@ pub fn is_mutant(number: usize) -> bool {
 }
 "#;
 
+/// Line by which the copy of `quorate` passes that function on.
+pub(super) const EXPORT: &str = "pub use quorate_core::is_mutant;\n";
+
 /// Splits formatted source into pieces. Each second one is the body of a function.
 ///
 /// Some bodies count as other text: a `const fn` cannot ask the switch, and two bodies would return two types as `impl`.

@@ -54,6 +54,8 @@ const LEFT_OUT: [&str; 2] = ["target", ".git"];
 const INSERTED: &str = "crates/inserted-mutants";
 /// Root of the crate that gets the switch.
 const CORE: &str = "crates/core/src/lib.rs";
+/// Module through which the crates that know only `quorate` reach the switch.
+const CORE_OF_LIBRARY: &str = "crates/quorate/src/core.rs";
 
 /// File that a patch changes, by its path in the workspace, with its text before and after.
 type Edit = (String, [String; 2]);
@@ -113,6 +115,8 @@ impl Workshop {
         }
         let core = self.scratch.join(CORE);
         fs::write(&core, fs::read_to_string(&core)? + switch::FUNCTION)?;
+        let module = self.scratch.join(CORE_OF_LIBRARY);
+        fs::write(&module, fs::read_to_string(&module)? + switch::EXPORT)?;
         fs::write(self.scratch.join(INSERTED), names.join("\n"))
     }
 

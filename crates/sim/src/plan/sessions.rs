@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_core::{Rng, SessionLimits};
+use quorate_core::Rng;
+use quorate_replica::SessionLimits;
 
 use super::Plan;
 use super::draw::pick;

@@ -24,7 +24,7 @@ pub const SWITCHES: ManagedHosts = ManagedHosts {
     rare: RARE_IN_SWITCHES,
 };
 
-/// Simulation of the catalog, the planner and the keepers of `quorate-cluster`, over real logs.
+/// Simulation of the catalog, the planner and the keepers of `quorate-placement`, over real logs.
 ///
 /// [`Options::members`] is the number of hosts at the start.
 #[derive(Clone, Copy)]

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use quorate_core::{Instant, NodeId, Position};
-use quorate_host::engine::Notice;
-use quorate_host::{Admission, Credentials, Ending, Failure, Greeting, Outcome};
+use quorate_engine::{Admission, Credentials, Ending, Failure, Greeting, Notice, Outcome};
 use quorate_journal::JournalError;
 
 use super::engine::Input;
@@ -190,7 +189,7 @@ impl World<'_> {
     pub(super) fn note_readmission(&mut self, at: At) -> bool {
         let now = self.hosts[at.host].clock.monotonic(self.now);
         let running = self.running_mut(at);
-        if let Some(view) = running.engine.new_view(&quorate_host::View::default()) {
+        if let Some(view) = running.engine.new_view(&quorate_engine::View::default()) {
             running.admission.set_view(view);
         }
         running.admission.tick(now).is_ok()

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_core::{
     Position, ReadLevel, ReadStamp, RequestError, Rng, SessionCall, SessionError, SessionId, Ticket,
 };
-use quorate_host::engine::{Request, WriteKind};
+use quorate_engine::{Request, WriteKind};
 
 use super::engine::Input;
 use super::io::Answering;

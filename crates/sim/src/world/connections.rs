@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_core::{Life, NodeId};
-use quorate_host::{Credentials, Outcome};
+use quorate_engine::{Credentials, Outcome};
 
 use super::messages::Message;
 use super::{At, Event, LogEvent, Step, World, id};

@@ -1,6 +1,6 @@
 //! Opening, repair, removal and import of the logs of a host.
 
-use quorate_host::LogDirectory;
+use quorate_engine::LogDirectory;
 use quorate_journal::{JournalError, JournalRecord, Keep};
 
 use super::checks::Facts;

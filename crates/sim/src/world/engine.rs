@@ -4,19 +4,21 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use quorate_cluster::Peer;
 use quorate_core::{
-    AppliedCommands, Batch, BatchKind, Clock, Configuration, DecodeError, Decoders, Effect, Epoch,
-    Instant, Mark, NodeId, Participation, Position, Replica, ReplicaConfig, ReplicaMessage,
-    ReplicatedLog, Retention, RoleKind, SealStatus, StateMachine, StateNote, Status,
-    StoredCommands, Ticket, encode,
+    Batch, BatchKind, Configuration, DecodeError, Decoder, Epoch, Instant, Mark, NodeId,
+    Participation, Position, ReplicatedLog, Retention, RoleKind, SealStatus, SenderInfo,
+    StateMachine, Status, Ticket, encode,
 };
-use quorate_host::engine::{
-    Answer, CopyStatus, Driver, End, Engine, EngineConfig, Inputs, Io, Notice, Request,
-    SnapshotTask,
+use quorate_engine::{
+    Admission, Answer, CopyStatus, Driver, End, Engine, EngineConfig, Inputs, Io, LoadedState,
+    Notice, Pressure, RecoveryError, Request, SnapshotTask, Store, View,
 };
-use quorate_host::{Admission, LoadedState, Pressure, RecoveryError, Store, View};
 use quorate_journal::{Journal, SnapshotStore};
+use quorate_placement::Peer;
+use quorate_replica::{
+    AppliedCommands, Clock, Effect, Replica, ReplicaConfig, ReplicaEnvelope, ReplicaMessage,
+    StateNote, StoredCommands,
+};
 
 use super::io::{About, Answering, Output, TurnIo};
 use crate::checker::fingerprint;
@@ -206,7 +208,8 @@ impl<'a, P: Protocol> LogKind<'a> for Noted<'a, P> {
         }
         self.protocol
             .set_latest_generation(&mut config, start.latest_generation);
-        let decoders = P::Log::decoders(&config);
+        let decode_message = P::Log::message_decoder::<ReplicaEnvelope>(&config);
+        let decode_record = P::Log::record_decoder(&config);
         let has_founders = P::Log::founders(&mut config, None).is_some();
         let found = (start.store).recover::<TappedLog<P::Log>, _>(
             config,
@@ -228,7 +231,8 @@ impl<'a, P: Protocol> LogKind<'a> for Noted<'a, P> {
         }
         let generation = replica.seal_status().generation.number;
         let engine = Driven {
-            decoders,
+            decode_message,
+            decode_record,
             engine: Engine::new(replica, found.durable, start.engine),
             inputs: Inputs::default(),
             leaves: false,
@@ -260,7 +264,8 @@ struct Driven<'a, P: Protocol> {
     leaves: bool,
     awaits_sync: bool,
     inputs: Inputs<Message<P>, AnyMachine>,
-    decoders: Decoders<Message<P>, <P::Log as ReplicatedLog>::Record>,
+    decode_message: Decoder<(ReplicaMessage<Message<P>>, SenderInfo)>,
+    decode_record: Decoder<<P::Log as ReplicatedLog>::Record>,
     observer: Observer<'a, P>,
 }
 
@@ -287,7 +292,7 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
     }
 
     fn remembered(&self, payload: Bytes) -> Result<Vec<Remembered>, DecodeError> {
-        let record = (self.decoders.record)(payload)?;
+        let record = (self.decode_record)(payload)?;
         let protocol = self.observer.protocol;
         if protocol.generation_of(&record) != self.observer.generation {
             return Ok(Vec::new());
@@ -296,7 +301,7 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
     }
 
     fn receive(&mut self, from: NodeId, bytes: Bytes) -> Result<(), DecodeError> {
-        let (message, info) = (self.decoders.message)(bytes)?;
+        let (message, info) = (self.decode_message)(bytes)?;
         let lane = if message.is_bulk() {
             &mut self.inputs.entries
         } else {

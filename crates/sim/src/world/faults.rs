@@ -10,7 +10,7 @@ mod slow_commands;
 use std::time::Duration;
 
 use quorate_core::{Epoch, Position, Rng};
-use quorate_host::engine::Request;
+use quorate_engine::Request;
 
 pub(super) use self::builds::Build;
 use super::engine::Input;

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use quorate_core::{Incarnation, Rng, SnapshotSource, StateMachine};
-use quorate_host::{KeptNote, KeptState};
+use quorate_engine::{KeptNote, KeptState};
 
 use super::At;
 use super::host::Running;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{Life, NodeId};
-use quorate_host::engine::Notice;
+use quorate_engine::Notice;
 
 use super::engine::Input;
 use super::{At, Event, Family, Step, World, id, index};

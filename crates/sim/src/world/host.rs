@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::Catalog;
 use quorate_core::{Configuration, Incarnation, Life, Mark, NodeId, Position};
-use quorate_host::engine::SnapshotWorker;
-use quorate_host::{Admission, LogPeers, Repairs, View};
+use quorate_engine::{Admission, LogPeers, Repairs, SnapshotWorker, View};
 use quorate_journal::{Keep, StreamId};
+use quorate_placement::Catalog;
 
 use super::checks::Facts;
 use super::cluster::{Copy, Driver};

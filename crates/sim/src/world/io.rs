@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::Catalog;
 use quorate_core::{
-    Clock, Committed, Epoch, HostContact, Instant, Mark, NodeId, Position, ReadStamp, RequestError,
-    SessionId, Ticket, Timestamp,
+    Committed, Epoch, Instant, Mark, NodeId, Position, ReadStamp, RequestError, SessionId, Ticket,
+    Timestamp,
 };
-use quorate_host::engine::{Answer, Io, Outgoing, SnapshotTask, Update};
-use quorate_host::{LogName, Pressure};
+use quorate_engine::{Answer, Io, LogName, Outgoing, Pressure, SnapshotTask, Update};
 use quorate_journal::{JournalRecord, StreamId};
+use quorate_placement::Catalog;
+use quorate_replica::{Clock, HostContact};
 
 use super::cluster::is_keepers;
 use super::host::CheckedRecord;

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::Mark;
-use quorate_host::engine::Notice;
-use quorate_host::{HostHeartbeats, LogDirectory, LogDisk, LogName};
+use quorate_engine::{HostHeartbeats, LogDirectory, LogDisk, LogName, Notice};
 use quorate_journal::{Journal, JournalError, JournalRecord, SpareSegment, StreamId, scrub};
 
 use super::engine::Input;

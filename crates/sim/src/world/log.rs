@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_core::{Epoch, Incarnation, Life, NodeId, Position, Rng, SessionId};
-use quorate_host::{HistoryId, LogName};
+use quorate_engine::{HistoryId, LogName};
 
 use super::directory::Task;
 use super::engine::{LogKind, LogType};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{Life, NodeId, Participation};
-use quorate_host::LogFrame;
+use quorate_engine::LogFrame;
 
 use super::connections::Packet;
 use super::io::About;

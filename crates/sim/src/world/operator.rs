@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate_core::{
     Configuration, Epoch, LeadershipError, NodeId, Rejection, Report, Rng, RoleKind, Status, Ticket,
 };
-use quorate_host::engine::Request;
+use quorate_engine::Request;
 
 use super::cluster::is_keepers;
 use super::engine::Input;

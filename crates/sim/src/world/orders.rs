@@ -7,8 +7,7 @@ use quorate_core::{
     AutoPromotion, Change, ChangeError, Configuration, Epoch, LeadershipError, Member, NodeId,
     Position, Rejection, Rng, RoleKind, Ticket, VotingRole,
 };
-
-use quorate_host::engine::Request;
+use quorate_engine::Request;
 
 use super::directory::Task;
 use super::engine::Input;

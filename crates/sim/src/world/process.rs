@@ -6,15 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    ByteBudget, ClusterId, Durability, Halted, HealthConfig, Life, Mark, NodeId, Position,
-    ReplicaConfig, Retention,
+    ByteBudget, ClusterId, Durability, Halted, Life, Mark, NodeId, Position, Retention,
 };
-use quorate_host::engine::{EngineConfig, Shares, SnapshotIo, SnapshotWorker};
-use quorate_host::{
-    Environment, Failure, LoadedState, LogDirectory, LogPeers, Outcome, RecoveryError, Repairs,
-    Settings, Store, View,
+use quorate_engine::{
+    EngineConfig, Environment, Failure, LoadedState, LogDirectory, LogPeers, Outcome,
+    RecoveryError, Repairs, Settings, Shares, SnapshotIo, SnapshotWorker, Store, View,
 };
 use quorate_journal::{JournalConfig, JournalError, Keep, SnapshotError};
+use quorate_replica::{HealthConfig, ReplicaConfig};
 
 use super::directory::Task;
 use super::engine::{AnyEngine, Recovered, Start};
@@ -639,6 +638,6 @@ impl<'a> World<'a> {
         let (settings, environment) = (self.settings(at.host), self.environment(at.host));
         self[at].facts.may_be_new = true;
         let disk = &self.hosts[at.host].disk;
-        Ok(quorate_host::repair(disk, &settings, environment, keep)?)
+        Ok(quorate_engine::repair(disk, &settings, environment, keep)?)
     }
 }

@@ -2,7 +2,7 @@
 //! switches the version. The operator is careless: old programs also return after the switch.
 
 use quorate_core::{Position, Ticket};
-use quorate_host::engine::Request;
+use quorate_engine::Request;
 
 use super::engine::Input;
 use super::{At, Event, World};

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use quorate_core::{MalformedSnapshot, Restored, SessionLimits, SnapshotMeta, StateMachine};
-use quorate_host::RecoveryError;
-use quorate_host::engine::{Notice, SnapshotFailure, SnapshotIo, SnapshotTask, load_snapshot};
+use quorate_core::{MalformedSnapshot, SnapshotMeta, StateMachine};
+use quorate_engine::{
+    Notice, RecoveryError, SnapshotFailure, SnapshotIo, SnapshotTask, load_snapshot,
+};
 use quorate_journal::{SnapshotError, SnapshotStore};
+use quorate_replica::{Restored, SessionLimits};
 
 use super::engine::Input;
 use super::{At, Event, LogEvent, Step, World};

@@ -2,12 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_core::{
-    ActiveMode, AutoPromotionProgress, Committed, Configuration, Epoch, Mark, ReplicationMode,
-    TransferProgress, TransferReason,
-};
-use quorate_host::Pressure;
-use quorate_host::engine::{End, Update};
+use quorate_core::{ActiveMode, Committed, Configuration, Epoch, Mark, ReplicationMode};
+use quorate_engine::{End, Pressure, Update};
+use quorate_replica::{AutoPromotionProgress, TransferProgress, TransferReason};
 
 use super::engine::Input;
 use super::host::CheckedRecord;

@@ -1,7 +1,7 @@
 //! Turns that a log saves while others are busy on its hosts, and who must not notice that.
 
 use quorate_core::{ReadLevel, Ticket};
-use quorate_host::engine::Request;
+use quorate_engine::Request;
 
 use super::hosts::{Host, Hosts, Setup};
 use super::{ALL, ELECTED, all_follow_the_first, another_leads};

@@ -5,16 +5,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    ApplyContext, ByteBudget, Clock, Durability, HostContact, Instant, Life, MalformedSnapshot,
-    Mark, NodeId, PersistedState, Replica, ReplicaConfig, ReplicatedLog, Restored, RoleKind,
-    StateMachine, Ticket, Timestamp,
+    ApplyContext, ByteBudget, Durability, Instant, Life, MalformedSnapshot, Mark, NodeId,
+    PersistedState, ReplicatedLog, RoleKind, StateMachine, Ticket, Timestamp,
 };
-use quorate_host::engine::{
-    Answer, Driver, Engine, EngineConfig, Inputs, Io, Notice, Outgoing, Request, Shares,
-    SnapshotTask, WriteKind,
+use quorate_engine::{
+    Answer, Driver, Engine, EngineConfig, HostHeartbeats, Inputs, Io, Notice, Outgoing, Pressure,
+    Request, Settings, Shares, SnapshotTask, WriteKind,
 };
-use quorate_host::{HostHeartbeats, Pressure, Settings};
 use quorate_journal::JournalRecord;
+use quorate_replica::{Clock, HostContact, Replica, ReplicaConfig, Restored};
 use quorate_switch::{SwitchableConfig, SwitchableLog};
 
 pub(super) const IDS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -383,7 +382,8 @@ impl Hosts {
     }
 
     fn deliver(&mut self, now: Instant) {
-        let decode = SwitchableLog::decoders(&self.config).message;
+        let decode =
+            SwitchableLog::message_decoder::<quorate_replica::ReplicaEnvelope>(&self.config);
         let arrived = self.frames.partition_point(|frame| frame.0 <= self.millis);
         for (_, from, to, frame) in self.frames.drain(..arrived) {
             let run = self.all[from].run;

@@ -5,7 +5,7 @@ mod crowded;
 mod hosts;
 
 use quorate_core::{Change, Life, Position, ReadLevel, Ticket};
-use quorate_host::engine::Request;
+use quorate_engine::Request;
 
 use self::hosts::{Host, Hosts, IDS, Setup};
 

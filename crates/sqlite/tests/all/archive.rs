@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 use quorate::archive::{Archive, Moment, Offline, Restore};
-use quorate::transport::{LinkFault, TrafficDirection};
-use quorate::{Cluster, ClusterConfig, LogSpec, NodeId, ReadLevel, TestCluster};
+use quorate::{
+    Cluster, ClusterConfig, LinkFault, LogSpec, NodeId, ReadLevel, TestCluster, TrafficDirection,
+};
 use quorate_sqlite::{Database, Sqlite, describe_command, params};
 use tokio::task::JoinSet;
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate::{Cluster, Finding, Health, NodeId};
-use quorate_cluster::{LogId, Step};
+use quorate_placement::{LogId, Step};
 
 use super::hosts::{Salvage, backup_file, spec};
 use super::{Fault, POLICIES, SECOND, Scene};

@@ -10,7 +10,7 @@ use quorate::{
     Cluster, ClusterConfig, ClusterError, ErrorKind, Finding, LogSpec, NodeId, ReadLevel,
     SessionConfig,
 };
-use quorate_cluster::Step;
+use quorate_placement::Step;
 use quorate_runtime_sim::gray::{Fault, Scene};
 use quorate_runtime_sim::list::List;
 use tokio::task::JoinSet;

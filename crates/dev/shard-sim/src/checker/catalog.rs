@@ -1,10 +1,10 @@
 //! Rules that each order has to keep, whoever has sent it and however late it is.
 
-use quorate_cluster::Order as Placing;
 use quorate_kv::catalog::{
     Catalog, Change, ClusterCatalog, ClusterOrder, Order, Shard, ShardId, State as Progress,
 };
 use quorate_kv::store::Slots;
+use quorate_placement::Order as Placing;
 
 /// Returns a rule that the catalog has broken when it took an order.
 pub(super) fn broken_rule(

@@ -2,11 +2,11 @@
 //!
 //! Most rules have a second barrier behind them, so their loss would seldom show as damage.
 
-use quorate_cluster::CopyId;
 use quorate_core::NodeId;
 use quorate_kv::catalog::{Catalog, Change, Order, ShardId, State as Progress};
 use quorate_kv::store::{Ownership, ShardCommand, Slots};
 use quorate_kv::{KvStore, Reply};
+use quorate_placement::CopyId;
 
 use super::contents;
 use crate::rare::Rare;

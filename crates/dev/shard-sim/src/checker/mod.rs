@@ -12,11 +12,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_cluster::{CopyId, Log as Entry};
 use quorate_core::{NodeId, Policy, StateMachine, Timestamp};
 use quorate_kv::catalog::{Catalog, ClusterCatalog, ClusterOrder, ShardId};
 use quorate_kv::store::{Ownership, ShardCommand, Slots};
 use quorate_kv::{KvStore, Reply};
+use quorate_placement::{CopyId, Log as Entry};
 use quorate_sim::linearizability::{Verdict, check_by_key};
 
 use self::decisions::Step;

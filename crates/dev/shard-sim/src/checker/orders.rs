@@ -2,12 +2,12 @@
 
 use std::rc::Rc;
 
-use quorate_cluster::Order as Placing;
 use quorate_core::NodeId;
 use quorate_kv::Reply;
 use quorate_kv::catalog::{
     Catalog, Change, ClusterCatalog, ClusterOrder, Order, ShardId, State as Progress,
 };
+use quorate_placement::Order as Placing;
 
 use super::catalog::broken_rule;
 use crate::log::State;

@@ -1,8 +1,8 @@
 //! State that a cluster has to reach after the faults.
 
-use quorate_cluster::{CopyId, Log};
 use quorate_core::NodeId;
 use quorate_kv::catalog::{ClusterCatalog, Shard, ShardId};
+use quorate_placement::{CopyId, Log};
 
 use crate::log::FIRST;
 use crate::world::World;

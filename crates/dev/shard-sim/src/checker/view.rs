@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::Availability;
 use quorate_core::{NodeId, SessionCall};
 use quorate_kv::catalog::ShardId;
+use quorate_placement::Availability;
 
 use crate::log::Request;
 use crate::rare::Rare;

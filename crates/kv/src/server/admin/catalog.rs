@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::{Health, Log, Order as Placing};
 use quorate_core::{Configuration, NodeId, Policy, ReadLevel, Timestamp};
+use quorate_placement::{Health, Log, Order as Placing};
 use tokio::time::timeout_at;
 
 use super::cluster_health::ClusterHealth;
@@ -29,7 +29,7 @@ use crate::store::Slots;
 /// operators need the lists most when the catalog has no quorum.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(1);
 /// Number of copies of a new data set, unless the catalog has more voters or the cluster fewer hosts.
-const COPIES: usize = quorate_cluster::Catalog::DEFAULT_COPIES as usize;
+const COPIES: usize = quorate_placement::Catalog::DEFAULT_COPIES as usize;
 
 const DATABASE: &str = "DATABASE <n> <CREATE <policy> [SHARDS <count>] [COPIES <count> | HOSTS <id> …] [CLUSTER] \
     [PORT-OFFSET <n>] | CLUSTER [PORT-OFFSET <n>] | POLICY <policy> | COPIES <count | DEFAULT> | DROP>";
@@ -617,7 +617,7 @@ async fn await_all_hosts<M: Member>(orders: &Orders<'_, M>) -> Result<(), Answer
         .await;
     let is_known = async {
         let serial = serial.ok()?;
-        let is_known = move |keeper: &quorate_cluster::Keeper, _: Option<&ClusterCatalog>| {
+        let is_known = move |keeper: &quorate_placement::Keeper, _: Option<&ClusterCatalog>| {
             keeper.is_known_everywhere(serial).then_some(())
         };
         wait_for(|| async { orders.router.keeping.ask(is_known).await? }).await

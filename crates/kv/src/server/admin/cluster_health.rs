@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{Cause, Finding, Goal, Health, HostState, Level, LogHealth, LogId, Subject};
+use quorate_placement::{
+    Cause, Finding, Goal, Health, HostState, Level, LogHealth, LogId, Subject,
+};
 
 use super::status::Fields;
 use crate::catalog::ClusterCatalog;

@@ -5,9 +5,9 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use quorate_cluster::{Cause, Finding, Level, Subject, Trouble};
-use quorate_core::SnapshotFetch;
 use quorate_node::Node;
+use quorate_placement::{Cause, Finding, Level, Subject, Trouble};
+use quorate_replica::SnapshotFetch;
 use tokio::time::sleep;
 
 use crate::KvStore;

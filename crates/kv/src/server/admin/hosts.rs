@@ -1,8 +1,8 @@
 //! Orders about members and leaders, with what they mean for the catalog.
 
-use quorate_cluster::{HostRecord, HostState, Order as Placing};
 use quorate_core::{AutoPromotion, Change, Configuration, Member as Entry, NodeId, ReadLevel};
 use quorate_node::{Leadership, OrderError};
+use quorate_placement::{HostRecord, HostState, Order as Placing};
 
 use super::member::Member;
 use super::members::{MemberOrder, Ordered, ordered};

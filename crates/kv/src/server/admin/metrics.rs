@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use quorate_cluster::Health;
-use quorate_cluster::metrics::{Form, Metrics};
 use quorate_node::Node;
+use quorate_placement::Health;
+use quorate_placement::metrics::{Form, Metrics};
 
 use super::cluster_health::ClusterHealth;
 use super::status::StoreStatus;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_cluster::{Keeper, pause_after};
 use quorate_core::{NodeId, ReadLevel, RequestError};
+use quorate_placement::{Keeper, pause_after};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::member::Member;

@@ -5,8 +5,8 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::pause_after;
 use quorate_core::NodeId;
+use quorate_placement::pause_after;
 use tokio::time::{Instant, sleep};
 
 use super::member::Member;

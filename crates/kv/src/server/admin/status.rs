@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use quorate_cluster::{Health, LogState};
 use quorate_core::{Configuration, LinkStatus, NodeId, Policy, Position, StateMachine, Timestamp};
 use quorate_node::{CopyStatus, Digest, HistoryStatus, Node, PeerProgress};
+use quorate_placement::{Health, LogState};
 use quorate_transport::LaneStatus;
 
 use super::health::{Diagnosis, describe_fetch};

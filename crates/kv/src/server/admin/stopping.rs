@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_cluster::{MemberReport, pause_after};
+use quorate_placement::{MemberReport, pause_after};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::status::{or, yes_no};

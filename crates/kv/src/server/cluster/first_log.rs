@@ -4,8 +4,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use quorate_cluster::{FirstLog, FirstLogTracker, MemberReport, Peer};
 use quorate_node::embedded::state_of;
+use quorate_placement::{FirstLog, FirstLogTracker, MemberReport, Peer};
 use tokio::time::{sleep, timeout};
 
 use crate::server::admin::status::history;

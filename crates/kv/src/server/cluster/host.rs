@@ -8,11 +8,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::{Catalog as Placement, CopyId, LogState, Opening, Order as Placing};
 use quorate_core::{NodeId, Position, RequestError, StateMachine};
 use quorate_node::embedded::{Asker, Driver, OpenCopy, Program, open_copy};
 use quorate_node::tasks::boxed;
 use quorate_node::{ClusterEnd, Host, HostError, Node};
+use quorate_placement::{Catalog as Placement, CopyId, LogState, Opening, Order as Placing};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::{Keeper, Peer};
 use quorate_core::{Change, Instant, NodeId, Position, ReadLevel, RequestError, RoleKind};
 use quorate_node::tasks::spawn_blocking;
 use quorate_node::{Node, OrderError};
+use quorate_placement::{Keeper, Peer};
 use tokio::time::{sleep, timeout};
 
 use super::host::ShardHost;

@@ -13,4 +13,4 @@ pub use self::options::ClusterOptions;
 use crate::KvStore;
 
 /// Source of the config of a shard.
-pub(crate) type MakeLog = dyn Fn(&quorate_cluster::Opening) -> LogConfig<KvStore> + Send + Sync;
+pub(crate) type MakeLog = dyn Fn(&quorate_placement::Opening) -> LogConfig<KvStore> + Send + Sync;

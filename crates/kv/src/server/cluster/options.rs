@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use quorate_cluster::{HostRecord, Settings};
 use quorate_core::{NodeId, Policy, Position};
 use quorate_node::Node;
+use quorate_placement::{HostRecord, Settings};
 
 use crate::KvStore;
 use crate::catalog::{ClusterCatalog, DataSet};

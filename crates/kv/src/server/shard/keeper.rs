@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use quorate_cluster::Keeper;
+use quorate_placement::Keeper;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 

@@ -21,9 +21,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::pause_after;
 use quorate_core::{ReadOptions, ReadStamp, RequestError, SessionId, Timestamp};
 use quorate_node::Applied;
+use quorate_placement::pause_after;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 

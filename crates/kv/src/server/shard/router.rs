@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use quorate_cluster::{Availability, Service};
 use quorate_core::{Durability, NodeId, Policy, ReadLevel};
+use quorate_placement::{Availability, Service};
 use tokio::sync::watch;
 use tokio::time::{timeout, timeout_at};
 

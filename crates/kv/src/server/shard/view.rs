@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use quorate_cluster::{Health, Service, ServiceTracker};
 use quorate_core::NodeId;
+use quorate_placement::{Health, Service, ServiceTracker};
 use tokio::sync::watch;
 use tokio::time::Instant;
 

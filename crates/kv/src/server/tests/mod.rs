@@ -18,7 +18,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::Service;
 use quorate_core::{
     ApplyContext, ClusterId, Epoch, NodeId, Policy, Position, ReadOptions, ReadStamp, Rejection,
     RequestError, RoleKind, SessionError, SessionId, StateMachine, Timestamp,
@@ -26,6 +25,7 @@ use quorate_core::{
 use quorate_node::{
     Applied, Backup, FoundingError, Leadership, Node, NodeConfig, OrderError, Promoted,
 };
+use quorate_placement::Service;
 use quorate_raft::{Raft, RaftConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{Availability, Service};
 use quorate_core::{ApplyContext, NodeId, Policy, Position, StateMachine, Timestamp};
+use quorate_placement::{Availability, Service};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{Client, Fake, Running, Server, UNLIMITED, config, impatient, run_router};

@@ -1,8 +1,8 @@
 //! The health of a cluster as JSON, and the page that shows it. `docs/monitoring.md` lists the keys.
 
 use hyper::header::CONTENT_SECURITY_POLICY;
-use quorate_cluster::Health;
 use quorate_core::NodeId;
+use quorate_placement::Health;
 use serde::Serialize;
 
 use super::ClusterSite;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_core::{ApplyContext, Position, StateMachine, Timestamp};
-use quorate_host::engine::CopyStatus;
+use quorate_engine::CopyStatus;
 
 use super::{Process, name};
 use crate::error::LogFailure;
@@ -27,7 +27,7 @@ pub(super) struct Command {
 }
 
 /// Checks that a command has the same `stored` reply wherever and whenever it is applied.
-pub(crate) fn check_reply(
+pub fn check_reply(
     machine: &impl StateMachine,
     log: &str,
     at: ApplyContext,
@@ -64,7 +64,7 @@ pub(crate) fn check_reply(
 }
 
 /// Checks that a copy has no fault that a real cluster would only report, or repair.
-pub(crate) fn check_copy(log: &str, copy: &CopyStatus) {
+pub fn check_copy(log: &str, copy: &CopyStatus) {
     let Some(process) = Process::current() else {
         return;
     };
@@ -82,7 +82,7 @@ pub(crate) fn check_copy(log: &str, copy: &CopyStatus) {
 }
 
 /// Notes that a copy has found its files damaged or outdated.
-pub(crate) fn note_repair(failure: &LogFailure) {
+pub fn note_repair(failure: &LogFailure) {
     if let Some(process) = Process::current().filter(|process| !process.is_dead()) {
         let event = format!("{} repairs a copy: {failure}", name(process.id));
         process.record.note(&event);

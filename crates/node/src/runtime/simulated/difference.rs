@@ -21,7 +21,7 @@ type ByHost = BTreeMap<u64, Vec<Vec<u8>>>;
 pub(super) struct States(BTreeMap<String, BTreeMap<Position, ByHost>>);
 
 /// Keeps the state that a copy is about to compare with the others.
-pub(crate) fn note_state(machine: &impl StateMachine, log: &str, last_command: Position) {
+pub fn note_state(machine: &impl StateMachine, log: &str, last_command: Position) {
     // A state from a snapshot does not know its last command.
     let Some(process) = Process::current().filter(|_| last_command != Position::ZERO) else {
         return;

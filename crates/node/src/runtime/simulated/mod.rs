@@ -7,19 +7,19 @@ mod process;
 mod record;
 mod standstill;
 
-pub(crate) use self::checks::{check_copy, check_reply, note_repair};
-pub(crate) use self::difference::note_state;
+pub use self::checks::{check_copy, check_reply, note_repair};
+pub use self::difference::note_state;
 pub(super) use self::directory::Directory;
-pub(crate) use self::process::{DiskSpeed, Process, pausable};
+pub use self::process::{DiskSpeed, Process, pausable};
 pub use self::record::Failure;
-pub(crate) use self::record::Record;
-pub(crate) use self::standstill::{allow_standstill, pass_standstill, stand_still};
+pub use self::record::Record;
+pub use self::standstill::{allow_standstill, pass_standstill, stand_still};
 
 /// Number of the first client. Hosts have lower ones.
-pub(crate) const FIRST_CLIENT: u64 = 101;
+pub const FIRST_CLIENT: u64 = 101;
 
 /// Returns the name of a machine in messages and in the network.
-pub(crate) fn name(id: u64) -> String {
+pub fn name(id: u64) -> String {
     let kind = if id < FIRST_CLIENT { "host" } else { "client" };
     format!("{kind}-{id}")
 }

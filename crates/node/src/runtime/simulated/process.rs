@@ -27,40 +27,40 @@ const HANG_CHECK: Duration = Duration::from_millis(50);
 
 /// Time that a job waits for the disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum DiskSpeed {
+pub enum DiskSpeed {
     UpTo(Duration),
     Exactly(Duration),
     Hangs,
 }
 
-pub(crate) struct Process {
-    pub(crate) id: u64,
-    pub(crate) boot: u64,
+pub struct Process {
+    pub id: u64,
+    pub boot: u64,
     /// Fingerprint of its program.
-    pub(crate) program: u64,
-    pub(crate) dir: PathBuf,
-    pub(crate) disk: MemDisk,
+    pub program: u64,
+    pub dir: PathBuf,
+    pub disk: MemDisk,
     /// Size of the segments of its shared journal, unless they have the usual one.
-    pub(crate) segment_bytes: Option<u64>,
-    pub(crate) disk_speed: Cell<DiskSpeed>,
+    pub segment_bytes: Option<u64>,
+    pub disk_speed: Cell<DiskSpeed>,
     /// Longest time that each turn of its logs, its keeper and its heartbeats waits.
-    pub(crate) lateness: Cell<Duration>,
+    pub lateness: Cell<Duration>,
     /// The tasks that wait for the end of its pause. `None` unless it is paused.
-    pub(crate) paused: RefCell<Option<Vec<Waker>>>,
+    pub paused: RefCell<Option<Vec<Waker>>>,
     /// Its wall clock at the beginning of the simulation.
-    pub(crate) epoch: Cell<Duration>,
-    pub(crate) rng: RefCell<Rng>,
-    pub(crate) record: Rc<Record>,
-    pub(crate) journals: RefCell<Vec<JournalSteps>>,
+    pub epoch: Cell<Duration>,
+    pub rng: RefCell<Rng>,
+    pub record: Rc<Record>,
+    pub journals: RefCell<Vec<JournalSteps>>,
     /// Number of the call of its disk in which it dies.
-    pub(crate) last_call: Cell<Option<u64>>,
+    pub last_call: Cell<Option<u64>>,
     /// `true` once it has ended itself.
-    pub(crate) has_aborted: Cell<bool>,
+    pub has_aborted: Cell<bool>,
 }
 
 impl Process {
     /// Returns the process to which the calling task belongs, or `None` outside a simulation.
-    pub(crate) fn current() -> Option<Rc<Self>> {
+    pub fn current() -> Option<Rc<Self>> {
         let found = RUNNING.try_with(|running| {
             let running = running.borrow();
             running.first()?;
@@ -72,12 +72,12 @@ impl Process {
     }
 
     /// Lets all tasks of the current runtime belong to this process.
-    pub(crate) fn begin(self: &Rc<Self>) {
+    pub fn begin(self: &Rc<Self>) {
         RUNNING.with_borrow_mut(|running| running.push((Handle::current(), Rc::clone(self))));
     }
 
     /// Ends the process. Destructors that run in `drop_tasks` still find it, but cannot write.
-    pub(crate) fn end(&self, drop_tasks: impl FnOnce()) {
+    pub fn end(&self, drop_tasks: impl FnOnce()) {
         self.disk.freeze();
         self.last_call.set(Some(0));
         let own = RUNNING.with_borrow(|running| {
@@ -93,7 +93,7 @@ impl Process {
     }
 
     /// Ends the process from within, at the end of this step. Its disk takes no further write.
-    pub(crate) fn abort(&self) {
+    pub fn abort(&self) {
         self.record.note(&format!("{} aborts", name(self.id)));
         self.disk.freeze();
         self.last_call.set(Some(0));
@@ -101,26 +101,26 @@ impl Process {
     }
 
     /// Lets the disk stop for good within a later call. The next call has the number 1.
-    pub(crate) fn die_in_call(&self, number: u64) {
+    pub fn die_in_call(&self, number: u64) {
         self.last_call.set(Some(self.disk.calls() + number));
         self.disk.fail_call(number, DiskFault::Crash);
     }
 
     /// Returns `true` once its disk has stopped. Some of its tasks still run to the end of that step.
-    pub(crate) fn is_dead(&self) -> bool {
+    pub fn is_dead(&self) -> bool {
         self.last_call
             .get()
             .is_some_and(|last| self.disk.calls() >= last)
     }
 
     /// Fails the run, unless this process is dead and only sees the errors of its disk.
-    pub(crate) fn fail(&self, why: &str) {
+    pub fn fail(&self, why: &str) {
         if !self.is_dead() {
             self.record.fail(format!("{} {why}", name(self.id)));
         }
     }
 
-    pub(crate) fn unix_time(&self) -> Duration {
+    pub fn unix_time(&self) -> Duration {
         self.epoch.get() + self.record.look_at_clock()
     }
 
@@ -152,7 +152,7 @@ impl Process {
     }
 
     /// Changes the speed of the disk.
-    pub(crate) fn set_disk_speed(&self, speed: DiskSpeed) {
+    pub fn set_disk_speed(&self, speed: DiskSpeed) {
         // An inline commit takes no virtual time, so the next one has to go to the journal's task.
         if self.disk_speed.replace(speed) != speed {
             for steps in &*self.journals.borrow() {
@@ -162,7 +162,7 @@ impl Process {
     }
 
     /// Ends its pause, if it has one.
-    pub(crate) fn resume(&self) {
+    pub fn resume(&self) {
         self.paused
             .take()
             .into_iter()
@@ -204,7 +204,7 @@ impl Process {
 
 /// Runs `work`, apart from the times in which the current process is paused. It stops for good once
 /// that has died, or it would pass on errors of its disk that no real process lives to see.
-pub(crate) async fn pausable<T>(work: impl Future<Output = T>) -> T {
+pub async fn pausable<T>(work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     poll_fn(|context| {
         if let Some(process) = Process::current() {

@@ -22,7 +22,6 @@ thread_local! {
 
 /// Report of a run that has failed.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Failure {
     /// A line for each fault and start.
     pub events: String,
@@ -31,7 +30,7 @@ pub struct Failure {
 }
 
 #[derive(Default)]
-pub(crate) struct Record {
+pub struct Record {
     now: Cell<Duration>,
     /// Number of the looks at the wall clock since it has last moved. Each turn of a log takes one.
     looks: Cell<u32>,
@@ -41,33 +40,33 @@ pub(crate) struct Record {
     /// The first failure. Later ones mostly follow from it.
     failure: RefCell<Option<String>>,
     /// Number of the turns of all logs, and of the messages between their members.
-    pub(crate) turns: Cell<u64>,
-    pub(crate) messages: Cell<u64>,
+    pub turns: Cell<u64>,
+    pub messages: Cell<u64>,
     /// `true` if segments and snapshots have the sizes that users get. Small ones reach more cases.
-    pub(crate) has_usual_sizes: Cell<bool>,
-    pub(crate) repairs: RefCell<Vec<String>>,
+    pub has_usual_sizes: Cell<bool>,
+    pub repairs: RefCell<Vec<String>>,
     pub(super) replies: RefCell<Replies>,
     pub(super) states: RefCell<States>,
     /// Draws the knobs. `None` if all have their usual values.
-    pub(crate) knob_seed: Cell<Option<u64>>,
+    pub knob_seed: Cell<Option<u64>>,
     /// Names of the knobs that get their least values without a draw.
-    pub(crate) least_knobs: Cell<&'static [&'static str]>,
+    pub least_knobs: Cell<&'static [&'static str]>,
     knobs: RefCell<BTreeMap<&'static str, usize>>,
     /// The phase that a program has announced last, and its host.
-    pub(crate) phase: Cell<Option<(&'static str, u64)>>,
+    pub phase: Cell<Option<(&'static str, u64)>>,
     /// Rare states that the run has reached.
-    pub(crate) reached: RefCell<BTreeSet<String>>,
+    pub reached: RefCell<BTreeSet<String>>,
 }
 
 impl Record {
     /// Begins the run on this thread.
-    pub(crate) fn begin() -> Rc<Self> {
+    pub fn begin() -> Rc<Self> {
         let this = Rc::default();
         CURRENT.set(Rc::downgrade(&this));
         this
     }
 
-    pub(crate) fn current() -> Option<Rc<Self>> {
+    pub fn current() -> Option<Rc<Self>> {
         CURRENT
             .try_with(|current| current.borrow().upgrade())
             .ok()?
@@ -80,7 +79,7 @@ impl Record {
         }
     }
 
-    pub(crate) fn now(&self) -> Duration {
+    pub fn now(&self) -> Duration {
         self.now.get()
     }
 
@@ -95,7 +94,7 @@ impl Record {
     }
 
     /// Sets the time. Leaves the test if the run has failed.
-    pub(crate) fn advance(&self, now: Duration) {
+    pub fn advance(&self, now: Duration) {
         self.now.set(now);
         self.looks.set(0);
         if self.has_failed() {
@@ -103,7 +102,7 @@ impl Record {
         }
     }
 
-    pub(crate) fn has_failed(&self) -> bool {
+    pub fn has_failed(&self) -> bool {
         self.failure.borrow().is_some()
     }
 
@@ -137,7 +136,7 @@ impl Record {
     }
 
     /// Adds a line to the report of a failure.
-    pub(crate) fn note(&self, event: &str) {
+    pub fn note(&self, event: &str) {
         tracing::info!("{event}");
         let seconds = self.now().as_secs_f64();
         self.events
@@ -146,18 +145,18 @@ impl Record {
     }
 
     /// Fails the run at the end of this step.
-    pub(crate) fn fail(&self, why: String) {
+    pub fn fail(&self, why: String) {
         self.failure.borrow_mut().get_or_insert(why);
     }
 
     /// Fails the run, and leaves the test.
-    pub(crate) fn abort(&self, why: String) -> ! {
+    pub fn abort(&self, why: String) -> ! {
         self.fail(why);
         resume_unwind(Box::new(()))
     }
 
     /// Returns the hash of the trace, or the events and the failure.
-    pub(crate) fn verdict(&self, seed: u64) -> Result<u64, Failure> {
+    pub fn verdict(&self, seed: u64) -> Result<u64, Failure> {
         let Some(why) = self.failure.take() else {
             return Ok(self.trace.borrow().finish());
         };

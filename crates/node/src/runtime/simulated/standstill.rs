@@ -14,21 +14,21 @@ thread_local! {
 }
 
 /// Lets the calling task stand still.
-pub(crate) fn stand_still() -> ! {
+pub fn stand_still() -> ! {
     IS_UNWINDING.set(true);
     resume_unwind(Box::new(()))
 }
 
 /// Unwinds further if the panic that was just caught is a standstill.
 #[inline]
-pub(crate) fn pass_standstill() {
+pub fn pass_standstill() {
     if IS_UNWINDING.get() {
         stand_still();
     }
 }
 
 /// Runs `work`, and never returns if that stands still.
-pub(crate) async fn allow_standstill<T>(work: impl Future<Output = T>) -> T {
+pub async fn allow_standstill<T>(work: impl Future<Output = T>) -> T {
     match AssertUnwindSafe(work).catch_unwind().await {
         Ok(output) => output,
         Err(_) if IS_UNWINDING.take() => pending().await,

@@ -2,9 +2,10 @@
 
 use std::sync::{Arc, Mutex};
 
-use quorate_core::{Change, Durability, Epoch, Position, Restored, SnapshotMeta};
+use quorate_core::{Change, Durability, Epoch, Position, SnapshotMeta};
 use quorate_journal::{Disk, DiskFault, MemDisk};
 use quorate_node::{Node, create_from_state, read_stopped_member};
+use quorate_replica::Restored;
 use tokio::io::{BufStream, duplex};
 
 use super::*;

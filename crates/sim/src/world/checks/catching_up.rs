@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_core::{Position, RoleKind};
-use quorate_host::engine::CopyStatus;
+use quorate_engine::CopyStatus;
 
 use crate::checker::{Verdict, Violation};
 use crate::world::{At, World};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_core::{Incarnation, Life, Mark, NodeId, Position, Rng};
-use quorate_host::{Environment, LogDirectory, Store};
+use quorate_engine::{Environment, LogDirectory, Store};
 use quorate_journal::{JournalError, SharedHead};
 
 use crate::Moment;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_core::{Life, NodeId, Participation, Position, SessionId, Status};
-use quorate_host::{HistoryId, HistoryStatus, Standing};
+use quorate_engine::{HistoryId, HistoryStatus, Standing};
 
 use super::Facts;
 use crate::checker::Verdict;

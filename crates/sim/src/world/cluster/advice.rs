@@ -3,8 +3,8 @@
 //! Only facts of the world excuse a goal: a lost quorum, too few hosts, the brake, or a restore whose
 //! host has died. The health has to advise what that fact calls for, and the operator then does it.
 
-use quorate_cluster::{Cause, CopyId, Finding, HostState, Log, LogId, Order, Remedy, Step};
 use quorate_core::NodeId;
+use quorate_placement::{Cause, CopyId, Finding, HostState, Log, LogId, Order, Remedy, Step};
 
 use super::probe::{view_says, views_of};
 use super::script::Cue;

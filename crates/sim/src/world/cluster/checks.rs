@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{Catalog, Cause, ChangeState, CopyId, HostState, Log, LogId, Order, Task};
 use quorate_core::{Change, Committed, NodeId, Position, RoleKind};
-use quorate_host::HistoryId;
+use quorate_engine::HistoryId;
+use quorate_placement::{Catalog, Cause, ChangeState, CopyId, HostState, Log, LogId, Order, Task};
 
 use super::races;
 use super::switches::Switches;

@@ -4,11 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::{CopyId, CopyState, LogState, Opening, Task};
 use quorate_core::{Durability, Position, ReplicationMode, SessionCall, SessionId};
-use quorate_host::engine::CopyStatus;
-use quorate_host::engine::{Request, WriteKind};
-use quorate_host::{LogDirectory, Settings, Store};
+use quorate_engine::{CopyStatus, LogDirectory, Request, Settings, Store, WriteKind};
+use quorate_placement::{CopyId, CopyState, LogState, Opening, Task};
 
 use super::driver::{Awaited, KeeperEvent};
 use super::machines::Machine;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::{
+use quorate_core::{NodeId, Position, ReadLevel, RequestError, Ticket, encode_command};
+use quorate_engine::{Request, WriteKind};
+use quorate_placement::{
     Action, Catalog, CopyId, HostRecord, Keeper, Local, LogId, Order, Settings, Task,
 };
-use quorate_core::{NodeId, Position, ReadLevel, RequestError, Ticket, encode_command};
-use quorate_host::engine::{Request, WriteKind};
 
 use super::reuse;
 use super::switches::Switches;

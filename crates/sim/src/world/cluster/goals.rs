@@ -1,7 +1,8 @@
 //! Goals of a cluster, judged by the logs themselves and not by what hosts report.
 
-use quorate_cluster::{Cause, CopyId, HostState, Log, LogId};
-use quorate_core::{Configuration, HealthConfig, NodeId, RoleKind};
+use quorate_core::{Configuration, NodeId, RoleKind};
+use quorate_placement::{Cause, CopyId, HostState, Log, LogId};
+use quorate_replica::HealthConfig;
 
 use super::advice::Obstacle;
 use super::probe::view_says;

@@ -1,7 +1,7 @@
 //! Scenes in which one host runs and is of little use: its disk hangs, or it receives nothing.
 
-use quorate_cluster::{Log, Subject, Trouble};
 use quorate_core::{NodeId, Rng, WriteAck};
+use quorate_placement::{Log, Subject, Trouble};
 
 use super::operator::one_of;
 use super::probe::Promise;

@@ -1,4 +1,4 @@
-//! Hosts that each run a [`Keeper`](quorate_cluster::Keeper), which opens, moves and deletes their
+//! Hosts that each run a [`Keeper`](quorate_placement::Keeper), which opens, moves and deletes their
 //! logs. The first log is that of the catalog. Each founding of another one adds a log to the world.
 //!
 //! | file | content |
@@ -46,8 +46,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::{Catalog, CopyId, Outcome};
 use quorate_core::{Configuration, Durability, NodeId, Policy, Position, Rng, WriteAck};
+use quorate_placement::{Catalog, CopyId, Outcome};
 
 pub(super) use self::copies::Copy;
 use self::delays::Delays;
@@ -282,7 +282,7 @@ impl<'a> World<'a> {
     }
 
     /// Adds the log of a founding, and starts its clients.
-    fn add_log(&mut self, copy: CopyId, entry: &quorate_cluster::Log) -> usize {
+    fn add_log(&mut self, copy: CopyId, entry: &quorate_placement::Log) -> usize {
         let (log, policy, founders) = (self.logs.len(), entry.policy, entry.founders.clone());
         let mut settings = self.cluster().log_plan(self.plan, copy, policy, founders);
         if entry.is_in_memory() {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{Catalog, HostState, Log, LogId, Order, ReadCopies};
 use quorate_core::Rng;
+use quorate_placement::{Catalog, HostState, Log, LogId, Order, ReadCopies};
 
 use super::driver::KIND;
 use super::operator::{one_of, some_of};

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use quorate_cluster::{HostState, LogSpec, Order};
 use quorate_core::{
     Durability, NodeId, Policy, Protocol, ReadLevel, ReplicationMode, Rng, WriteAck,
 };
+use quorate_placement::{HostState, LogSpec, Order};
 
 use super::delays::Delays;
 use super::driver::{Awaited, KIND};
@@ -199,7 +199,7 @@ impl World<'_> {
         let takes_orders = |host: &usize| {
             let (at, driver) = (At::only(*host), self.hosts[*host].driver.as_ref());
             let knows_hosts =
-                |it: &quorate_cluster::Keeper| it.catalog().hosts.len() >= self.cluster().seeds;
+                |it: &quorate_placement::Keeper| it.catalog().hosts.len() >= self.cluster().seeds;
             self.is_active(at)
                 && self.running(at).state.status.leader.is_some()
                 && driver.is_some_and(|it| it.keeper.is_confirmed() && knows_hosts(&it.keeper))

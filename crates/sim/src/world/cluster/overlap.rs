@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use quorate_cluster::Order;
+use quorate_placement::Order;
 
 use super::driver::Awaited;
 use super::operations::Operation;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_cluster::{CopyId, Finding, LogHealth, LogId};
 use quorate_core::{NodeId, RequestError, WriteAck};
+use quorate_placement::{CopyId, Finding, LogHealth, LogId};
 
 use super::driver::{Awaited, TIMEOUT};
 use crate::Moment;

@@ -3,8 +3,8 @@
 //! A refused order leaves no trace in the catalog. So each committed order is applied once more, to
 //! a copy of the catalog that it has met.
 
-use quorate_cluster::{Catalog, HostState, Log, LogId, Order};
 use quorate_core::{Committed, NodeId, Timestamp, decode_command};
+use quorate_placement::{Catalog, HostState, Log, LogId, Order};
 
 use crate::world::World;
 

@@ -1,7 +1,7 @@
 //! Orders for read copies and for other modes, and the checks that the cluster follows them.
 
-use quorate_cluster::{Catalog, Log, Order, ReadCopies};
 use quorate_core::{NodeId, Policy, ReplicationMode, Rng};
+use quorate_placement::{Catalog, Log, Order, ReadCopies};
 
 use super::operator::one_of;
 

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{Catalog, CopyId, Log, LogId, Order};
 use quorate_core::{NodeId, Rng};
+use quorate_placement::{Catalog, CopyId, Log, LogId, Order};
 
 use super::checks::ensure;
 use super::driver::Awaited;

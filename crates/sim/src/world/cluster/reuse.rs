@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_cluster::{Catalog, HostState, Order, Settings};
+use quorate_placement::{Catalog, HostState, Order, Settings};
 
 use crate::checker::{Verdict, Violation};
 use crate::world::{World, id, index};

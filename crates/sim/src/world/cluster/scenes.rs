@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{HostState, Order};
 use quorate_core::{NodeId, Rng};
+use quorate_placement::{HostState, Order};
 
 use super::operator::some_of;
 use super::script::{Cue, wait};

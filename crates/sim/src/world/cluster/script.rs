@@ -6,10 +6,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{
+use quorate_core::{Epoch, NodeId};
+use quorate_placement::{
     Cause, ChangeState, CopyId, Finding, HostState, Log, LogId, Order, Step, Trouble,
 };
-use quorate_core::{Epoch, NodeId};
 
 use super::advice::Obstacle;
 use super::driver::Awaited;
@@ -254,7 +254,7 @@ impl World<'_> {
         Ok(true)
     }
 
-    pub(super) fn healths(&self) -> impl Iterator<Item = (NodeId, quorate_cluster::Health)> {
+    pub(super) fn healths(&self) -> impl Iterator<Item = (NodeId, quorate_placement::Health)> {
         self.cluster().truth.members().filter_map(|(id, _)| {
             let driver = self.hosts[self.places[index(id)]].driver.as_ref()?;
             Some((id, Arc::unwrap_or_clone(driver.keeper.view())))
@@ -453,7 +453,7 @@ impl World<'_> {
     fn check_healths(&self, is_ok: bool) -> Verdict {
         let (cluster, last) = (self.cluster(), self.places.len() - 1);
         let waits = cluster.lacks_name(last) && self.runs(id(last));
-        let is_true = |health: &quorate_cluster::Health| {
+        let is_true = |health: &quorate_placement::Health| {
             let mut logs = health.logs.iter().chain([&health.catalog]);
             logs.all(|it| it.unmet.is_empty()) == is_ok && (!is_ok || waits || health.is_ok())
         };

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_cluster::{Excuse, Log, Order, Standing, Subject, Trouble};
 use quorate_core::{NodeId, Rng};
+use quorate_placement::{Excuse, Log, Order, Standing, Subject, Trouble};
 
 use super::machines::MachineFault;
 use super::probe::views_of;

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{Catalog, CopyId, Log, LogId, Order, Task};
 use quorate_core::{
     Durability, Generation, Policy, Protocol, ReadLevel, ReplicationMode, Rng, SealProof, WriteAck,
 };
-use quorate_host::HistoryId;
-use quorate_host::engine::Request;
+use quorate_engine::{HistoryId, Request};
+use quorate_placement::{Catalog, CopyId, Log, LogId, Order, Task};
 
 use super::checks::ensure;
 use super::driver::{Awaited, KeeperEvent};

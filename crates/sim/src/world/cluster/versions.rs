@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use quorate_cluster::{Catalog, Order};
 use quorate_core::NodeId;
+use quorate_placement::{Catalog, Order};
 
 use super::checks::ensure;
 use super::driver::KIND;

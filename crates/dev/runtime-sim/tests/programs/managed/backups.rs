@@ -4,9 +4,9 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use quorate::simulation::internals::expect_panic;
+use quorate::{ClientError, ClusterClient, ClusterError};
 use quorate_core::{Position, Timestamp};
-use quorate_node::simulation::internals::expect_panic;
-use quorate_node::{ClientError, ClusterClient, ClusterError};
 
 use super::*;
 use crate::process::TICK;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use futures_util::{FutureExt, Stream};
+use quorate::{ClientError, ClusterClient, FeedError, PortConfig};
 use quorate_core::{Position, Timestamp};
-use quorate_node::{ClientError, ClusterClient, FeedError, PortConfig};
 use quorate_transport::{LinkFault, TrafficDirection};
 
 use super::*;

@@ -16,9 +16,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate::simulation::internals::shut_down_with_snapshots;
+use quorate::{Client, Cluster, ClusterConfig, Health, LogSpec, Queryable};
 use quorate_core::{ApplyContext, NodeId, ReadLevel, TypedStateMachine};
-use quorate_node::simulation::internals::shut_down_with_snapshots;
-use quorate_node::{Client, Cluster, ClusterConfig, Health, LogSpec, Queryable, SessionConfig};
+use quorate_node::SessionConfig;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 

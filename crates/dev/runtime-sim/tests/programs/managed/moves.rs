@@ -1,8 +1,8 @@
 //! Logs that change their hosts.
 
-use quorate_node::{ClusterEnd, HostState};
-
+use quorate::HostState;
 use quorate::simulation::simulate;
+use quorate_node::ClusterEnd;
 use quorate_runtime_sim::list::List;
 
 use super::*;

@@ -1,6 +1,6 @@
 //! Creation and drop of logs, and names that are used again.
 
-use quorate_node::{ClientError, ClusterClient, ClusterError};
+use quorate::{ClientError, ClusterClient, ClusterError};
 
 use super::*;
 

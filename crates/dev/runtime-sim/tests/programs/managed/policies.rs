@@ -1,7 +1,7 @@
 //! Logs that change their policy, and get read copies.
 
-use quorate_cluster::ChangeState;
-use quorate_node::{ClusterClient, ReadCopies};
+use quorate::{ClusterClient, ReadCopies};
+use quorate_placement::ChangeState;
 use quorate_transport::{LinkFault, TrafficDirection};
 
 use super::*;

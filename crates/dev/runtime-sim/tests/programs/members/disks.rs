@@ -1,8 +1,8 @@
 //! Members without a quorum, because their disks are full, wiped or repaired.
 
 use bytes::Bytes;
-use quorate::journal::MemDisk;
 use quorate_core::{NodeId, ReadLevel, RequestError};
+use quorate_journal::MemDisk;
 use quorate_node::{Keep, Node, StopReason, repair};
 use quorate_raft::Raft;
 

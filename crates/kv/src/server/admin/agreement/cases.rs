@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
-use quorate_cluster::{
+use quorate_core::{Epoch, Halted, NodeId, Position, ReadLevel, RoleKind, Seal, SnapshotMeta};
+use quorate_engine::{CopyStatus, HistoryStatus, Unsaved};
+use quorate_placement::{
     Cause, CopyState, HostState, Hosts, Level, LogSpec, Order, ReadCopies, Settings, Subject,
     Timing, Trouble,
 };
-use quorate_core::{
-    Epoch, Halted, NodeId, Position, ReadLevel, RoleKind, Seal, SnapshotFetch, SnapshotMeta,
-};
-use quorate_host::HistoryStatus;
-use quorate_host::engine::{CopyStatus, Unsaved};
+use quorate_replica::SnapshotFetch;
 
 use super::scene::{Kind, LAST, MACHINE, Scene, TENANT, VOTERS};
 

@@ -7,10 +7,10 @@ mod scene;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_cluster::metrics::Form;
-use quorate_cluster::{Cause, CopyId, CopyReadiness, Finding, Health, Level, Recovery};
 use quorate_core::{NodeId, Policy};
 use quorate_node::monitor::{self, Asked, ClusterSite, Site};
+use quorate_placement::metrics::Form;
+use quorate_placement::{Cause, CopyId, CopyReadiness, Finding, Health, Level, Recovery};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 

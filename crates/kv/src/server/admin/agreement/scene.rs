@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{
+use quorate_core::{
+    Configuration, Epoch, Instant, NodeId, Policy, Position, RoleKind, Status, Timestamp,
+};
+use quorate_engine::CopyStatus;
+use quorate_placement::{
     Action, Catalog, Cause, CopyId, CopyState, Finding, FirstLog, FirstLogTracker, Health,
     HostRecord, Keeper, Level, Local, Log, LogId, LogSpec, LogState, MemberReport, Order, Peer,
     Settings, Subject,
 };
-use quorate_core::{
-    Clock, Configuration, Epoch, Instant, NodeId, Policy, Position, RoleKind, Status, Timestamp,
-};
-use quorate_host::engine::CopyStatus;
+use quorate_replica::Clock;
 
 pub(super) const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 /// Last log index of each copy.

@@ -1,0 +1,63 @@
+//! Decisions of a cluster: its hosts, the hosts of each log, and the steps that keep both whole.
+//!
+//! ```text
+//! catalog   hosts, logs, goals                        a value that the entries of one log change
+//! view      catalog + reports ─► verdicts             on every host; all others read it
+//! planner   view ─► changes                           at the leader of that log
+//! keeper    catalog + reports + own logs ─► actions   on every host
+//! ```
+//! This crate has no threads, sockets, files or clocks. A driver shows the [`Keeper`] the logs of
+//! its host, and carries out the [`Action`]s that it returns. So `quorate-node` and the simulator
+//! run the same code. `docs/library/cluster.md` says what a user sees of these rules.
+//!
+//! ```
+//! use quorate_placement::{Catalog, HostRecord, LogSpec, Order};
+//! use quorate_core::{NodeId, Timestamp};
+//!
+//! let mut catalog = Catalog::default();
+//! let mut apply = |order| catalog.apply(Timestamp::ZERO, order);
+//! let create = |spec| Order::create("acme", "ledger", spec);
+//! apply(Order::Add(NodeId(1), HostRecord::at("10.0.0.1:7000")))?;
+//! assert!(apply(create(LogSpec::default().copies(3))).is_err());
+//! assert_eq!(apply(create(LogSpec::default())), Ok(1));
+//! # Ok::<(), String>(())
+//! ```
+#![forbid(unsafe_code)]
+
+mod backoff;
+mod catalog;
+mod downtime;
+mod driver;
+mod heard;
+mod keeper;
+#[doc(hidden)]
+pub mod metrics;
+mod planner;
+mod report;
+mod settings;
+mod view;
+
+pub use catalog::{
+    Catalog, Change, ChangeState, CopyId, HostEntry, HostRecord, HostState, Log, LogId, LogSpec,
+    Order, Outcome, ReadCopies,
+};
+pub use driver::{Action, CopyState, Local, LogState, Opening, Peer, Task};
+pub use keeper::Keeper;
+pub use planner::{Forecast, Goal, UnmetGoal};
+pub use settings::Settings;
+pub use view::{
+    Archived, CommandLine, CopyHealth, Finding, Health, HostHealth, KindHealth, Level, LogHealth,
+    Standing,
+};
+
+#[doc(hidden)]
+pub use backoff::pause_after;
+#[doc(hidden)]
+pub use catalog::Succession;
+#[doc(hidden)]
+pub use settings::{ArchiveSettings, Timing};
+#[doc(hidden)]
+pub use view::{
+    Availability, Cause, CopyReadiness, Excuse, FirstLog, FirstLogTracker, Hosts, LocalLog, Loss,
+    MemberReport, Recovery, Remedy, Service, ServiceTracker, Step, Subject, Trouble,
+};

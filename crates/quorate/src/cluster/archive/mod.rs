@@ -1,0 +1,177 @@
+//! All logs of a [`Cluster`](crate::Cluster) in a directory or an object store, from which any
+//! moment can be restored. `docs/library/archive.md` has the steps for each emergency.
+//!
+//! ```no_run
+//! # use quorate::archive::{Archive, Moment, Restore};
+//! # use quorate::{Cluster, ClusterConfig};
+//! # async fn run(config: ClusterConfig) -> Result<(), Box<dyn std::error::Error>> {
+//! let archive = Archive::directory("/mnt/archive")?;
+//! let cluster = Cluster::start(config.archive(archive.clone())).await?;
+//!
+//! let moment: Moment = "2027-01-02T14:03:00Z".parse()?;
+//! cluster.restore_from(&archive, Restore::log("acme").at(moment).replacing()).await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! The leader of each log uploads a *base*, which is a complete snapshot, and then *pieces* with
+//! the entries behind it. A restore loads a base, and applies the entries up to its moment. The
+//! newest pieces of all logs on a host share a *pack*, so that many logs need few uploads.
+
+mod batch;
+mod empty;
+mod error;
+mod format;
+mod moment;
+mod read;
+mod restore;
+mod save;
+mod upload;
+mod waiting;
+
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use object_store;
+use object_store::ObjectStore;
+use object_store::local::LocalFileSystem;
+
+pub use self::batch::{LogReport, Progress};
+pub use self::error::ArchiveError;
+use self::format::store::Store;
+pub use self::moment::{Moment, Point, Span};
+pub use self::read::{ArchivedLog, ArchivedState, Offline};
+pub use self::restore::Restore;
+pub(super) use self::upload::{Archiver, health_of};
+
+type Result<T, E = ArchiveError> = std::result::Result<T, E>;
+type OnProgress = Arc<dyn Fn(&Progress) + Send + Sync>;
+
+const DAY: Duration = Duration::from_hours(24);
+
+/// A store with its settings. Clones are cheap.
+#[derive(Clone)]
+#[must_use]
+pub struct Archive {
+    store: Store,
+    /// Place of the store, if that is a directory.
+    directory: Option<Arc<Path>>,
+    interval: Duration,
+    window: Duration,
+    cluster: Option<u64>,
+    accepts_other_results: bool,
+    on_progress: Option<OnProgress>,
+}
+
+impl Archive {
+    /// Uses any store of the crate [`object_store`], such as a bucket of S3. For a part of a bucket,
+    /// wrap it in a [`PrefixStore`](object_store::prefix::PrefixStore).
+    pub fn new(store: Arc<dyn ObjectStore>) -> Self {
+        Self {
+            store: Store(store),
+            directory: None,
+            interval: Duration::from_secs(10),
+            window: 7 * DAY,
+            cluster: None,
+            accepts_other_results: false,
+            on_progress: None,
+        }
+    }
+
+    /// Uses a directory, and syncs each file. All hosts of a cluster have to see the same one. If it
+    /// is missing, it is created for its owner alone.
+    ///
+    /// # Errors
+    /// [`ArchiveError::Io`] if it is missing and cannot be created.
+    pub fn directory(path: impl AsRef<Path>) -> Result<Self> {
+        let path = path.as_ref();
+        let mut builder = std::fs::DirBuilder::new();
+        #[cfg(unix)]
+        std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+        builder
+            .recursive(true)
+            .create(path)
+            .map_err(ArchiveError::at(path))?;
+        let store = LocalFileSystem::new_with_prefix(path)?;
+        let mut this = Self::new(Arc::new(
+            store.with_fsync(true).with_automatic_cleanup(true),
+        ));
+        this.directory = Some(
+            std::path::absolute(path)
+                .map_err(ArchiveError::at(path))?
+                .into(),
+        );
+        Ok(this)
+    }
+
+    /// Sets the longest time for which a write waits for its upload, from 10 ms to a day.
+    /// Default: 10 s.
+    pub const fn upload_every(mut self, interval: Duration) -> Self {
+        self.interval = interval;
+        self
+    }
+
+    /// Sets how far back a log can at least be restored, from 1 s on. Default: 7 days.
+    /// If the hosts differ in this, the longest time counts.
+    pub fn keep(mut self, window: Duration) -> Self {
+        // Clocks cannot add any duration.
+        self.window = window.min(365_000 * DAY);
+        self
+    }
+
+    /// Reads only the logs of the [cluster](ArchivedLog::cluster) with this id. A store with several
+    /// clusters needs that. It has no effect on uploads.
+    pub const fn of_cluster(mut self, id: u64) -> Self {
+        self.cluster = Some(id);
+        self
+    }
+
+    /// Lets a restore go on although the program gives old commands other results than they had, or
+    /// may do so. Use it after you have corrected `apply`.
+    pub const fn accept_other_results(mut self) -> Self {
+        self.accepts_other_results = true;
+        self
+    }
+
+    /// Lets calls that save, restore or verify report each object and each log. `report` must not
+    /// block.
+    pub fn on_progress(mut self, report: impl Fn(&Progress) + Send + Sync + 'static) -> Self {
+        self.on_progress = Some(Arc::new(report));
+        self
+    }
+
+    /// Returns its store.
+    pub fn store(&self) -> Arc<dyn ObjectStore> {
+        Arc::clone(&self.store.0)
+    }
+
+    /// Returns the id of the cluster that it [reads](Self::of_cluster), if one is chosen.
+    pub const fn cluster(&self) -> Option<u64> {
+        self.cluster
+    }
+
+    pub(super) fn check(&self) -> Result<(), String> {
+        if !(Duration::from_millis(10)..=DAY).contains(&self.interval) {
+            return Err("choose an `Archive::upload_every` from 10 ms to a day".to_owned());
+        } else if self.window < Duration::from_secs(1) {
+            return Err("choose an `Archive::keep` of at least 1 s".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Returns the time from which on a write counts as late for the archive.
+    fn patience(&self) -> Duration {
+        2 * self.interval + Duration::from_secs(10)
+    }
+}
+
+impl fmt::Debug for Archive {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The `Debug` of a store may show its keys.
+        f.debug_tuple("Archive")
+            .field(&self.store.0.to_string())
+            .finish()
+    }
+}

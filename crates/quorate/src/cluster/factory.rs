@@ -1,0 +1,214 @@
+//! Source of the machines of one log, in memory or on disk.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use quorate_core::{MalformedSnapshot, Position, StateMachine};
+use quorate_engine::KeptState;
+use quorate_node::embedded::folders::{Folder, Folders};
+use quorate_node::log::machines::Machines;
+
+use super::builds::Builds;
+use super::machine::{AnyMachine, Boxed, Chunks, Erased};
+use super::stops::{Guard, Work};
+use super::{DiskMachine, LogContext};
+
+/// Functions that make the machines of one kind.
+#[derive(Clone)]
+pub(super) enum Constructors {
+    InMemory {
+        empty: Arc<dyn Fn(&LogContext) -> Boxed + Send + Sync>,
+        restore: fn(Chunks<'_>) -> Result<Boxed, MalformedSnapshot>,
+        may_be_slow: bool,
+    },
+    OnDisk {
+        open: fn(&LogContext, &Path) -> io::Result<Boxed>,
+        load: fn(&LogContext, &Path, Chunks<'_>) -> io::Result<Boxed>,
+        close: fn(Boxed) -> io::Result<()>,
+        checks_its_files: bool,
+        may_be_slow: bool,
+        build: fn() -> Option<String>,
+    },
+}
+
+impl Constructors {
+    pub(super) fn in_memory<S: StateMachine>(
+        empty: impl Fn(&LogContext) -> S + Send + Sync + 'static,
+        may_be_slow: bool,
+    ) -> Self {
+        Self::InMemory {
+            may_be_slow,
+            empty: Arc::new(move |log| Box::new(Erased(empty(log)))),
+            restore: |chunks| Ok(Box::new(Erased(S::restore(chunks)?))),
+        }
+    }
+
+    pub(super) fn on_disk<S: DiskMachine>() -> Self {
+        Self::OnDisk {
+            open: |log, folder| Ok(Box::new(Erased(S::open(log, folder)?))),
+            load: |log, folder, chunks| Ok(Box::new(Erased(S::load(log, folder, chunks)?))),
+            close: |machine| Erased::<S>::unwrap(machine).close(),
+            checks_its_files: S::CHECKS_ITS_FILES,
+            may_be_slow: S::MAY_BE_SLOW || !S::IS_ALWAYS_QUICK,
+            build: S::build,
+        }
+    }
+
+    pub(super) const fn is_on_disk(&self) -> bool {
+        matches!(self, Self::OnDisk { .. })
+    }
+
+    pub(super) fn build(&self) -> Option<String> {
+        match self {
+            Self::OnDisk { build, .. } => build(),
+            Self::InMemory { .. } => None,
+        }
+    }
+
+    /// Returns the factory for the log with this name. Machines on disk get folders below `root`.
+    pub(super) fn factory(
+        &self,
+        name: String,
+        root: PathBuf,
+        accepted_builds: &[String],
+    ) -> Factory {
+        let build = self.build();
+        Factory {
+            builds: build.map(|build| Arc::new(Builds::new(&root, build, accepted_builds))),
+            constructors: self.clone(),
+            log: Arc::new(LogContext { name }),
+            folders: Arc::new(Folders::new(root)),
+            guard: Arc::default(),
+        }
+    }
+}
+
+/// Source of the machines of one log.
+#[derive(Clone)]
+pub(super) struct Factory {
+    constructors: Constructors,
+    pub(super) log: Arc<LogContext>,
+    folders: Arc<Folders>,
+    pub(super) builds: Option<Arc<Builds>>,
+    pub(super) guard: Arc<Guard>,
+}
+
+/// Logs why a machine on disk could not load a snapshot, and returns the error for the copy.
+pub(super) fn not_loaded(log: &LogContext, error: &io::Error) -> MalformedSnapshot {
+    tracing::error!(log = log.name, %error, "cannot build the state on disk from its snapshot");
+    MalformedSnapshot(match error.kind() {
+        io::ErrorKind::StorageFull => "the disk has no room for its state: add space",
+        _ => "its state cannot be built on disk: the log output says why",
+    })
+}
+
+impl Factory {
+    /// Lets all calls of its machines pass this guard.
+    pub(super) fn guarded_by(self, guard: Arc<Guard>) -> Self {
+        Self { guard, ..self }
+    }
+
+    /// Returns the folders of its machines, if they have any.
+    pub(super) fn folders(&self) -> Option<&Arc<Folders>> {
+        self.can_keep().then_some(&self.folders)
+    }
+
+    fn wrap(&self, inner: Boxed, folder: Option<Arc<Folder>>) -> AnyMachine {
+        AnyMachine {
+            inner,
+            folder,
+            factory: self.clone(),
+            last_command: Position::ZERO,
+        }
+    }
+
+    pub(super) fn restore(&self, chunks: Chunks<'_>) -> Result<AnyMachine, MalformedSnapshot> {
+        self.guard.run(Work::Load, || self.load(chunks))
+    }
+
+    fn load(&self, chunks: Chunks<'_>) -> Result<AnyMachine, MalformedSnapshot> {
+        match &self.constructors {
+            Constructors::InMemory { empty, restore, .. } => {
+                let mut inner = restore(chunks)?;
+                // So it gets what its factory gives a machine beside the state, such as the name of its log.
+                inner.on_replace(&mut *empty(&self.log));
+                Ok(self.wrap(inner, None))
+            }
+            Constructors::OnDisk { load, .. } => {
+                let failed = |error| not_loaded(&self.log, &error);
+                let folder = self.folders.create().map_err(failed)?;
+                let inner = load(&self.log, &folder.path, chunks).map_err(failed)?;
+                Ok(self.wrap(inner, Some(folder)))
+            }
+        }
+    }
+}
+
+impl Machines<AnyMachine> for Factory {
+    fn empty(&self) -> io::Result<AnyMachine> {
+        let mut machine = match &self.constructors {
+            Constructors::InMemory { empty, .. } => self.wrap(empty(&self.log), None),
+            Constructors::OnDisk { open, .. } => {
+                let folder = self.folders.create()?;
+                self.wrap(open(&self.log, &folder.path)?, Some(folder))
+            }
+        };
+        // Its snapshots would lack the commands since a save that never comes.
+        if machine.inner.has_disk_state() {
+            let why =
+                "a cluster runs no machine with a `DiskState`: implement `DiskMachine` instead";
+            return Err(io::Error::other(why));
+        }
+        Ok(machine)
+    }
+
+    fn may_be_slow(&self) -> bool {
+        let (Constructors::InMemory { may_be_slow, .. } | Constructors::OnDisk { may_be_slow, .. }) =
+            self.constructors;
+        may_be_slow
+    }
+
+    fn can_keep(&self) -> bool {
+        self.constructors.is_on_disk()
+    }
+
+    fn needs_confirmation(&self, replays: bool) -> io::Result<bool> {
+        self.builds
+            .as_ref()
+            .map_or(Ok(false), |builds| builds.on_start(replays))
+    }
+
+    fn record_doubt(&self) -> io::Result<()> {
+        self.builds.as_deref().map_or(Ok(()), Builds::record_doubt)
+    }
+
+    fn keep(&self, KeptState { machine, note }: KeptState<AnyMachine>) {
+        if let (
+            Constructors::OnDisk {
+                close,
+                checks_its_files,
+                ..
+            },
+            Some(folder),
+        ) = (&self.constructors, machine.folder)
+            && let Err(error) = close(machine.inner)
+                .and_then(|()| self.folders.keep(&folder, &note, !checks_its_files))
+        {
+            tracing::warn!(%error, "cannot close the state on disk: the next start restores it");
+        }
+    }
+
+    fn take_kept(&self) -> Option<KeptState<AnyMachine>> {
+        let Constructors::OnDisk { open, .. } = &self.constructors else {
+            return None;
+        };
+        let (folder, note) = self.folders.take_kept()?;
+        let opened = self.guard.run(Work::Load, || open(&self.log, &folder.path));
+        let opened = opened.inspect_err(|error| {
+            tracing::warn!(%error, "cannot open the state on disk: restoring it from its snapshot");
+        });
+        let machine = self.wrap(opened.ok()?, Some(folder));
+        Some(KeptState { machine, note })
+    }
+}

@@ -1,0 +1,126 @@
+//! Kinds of state machine that a program has given its host.
+
+use std::any::{TypeId, type_name};
+use std::collections::BTreeMap;
+
+use quorate_core::{Durability, Policy};
+use quorate_node::log::machines::Machines;
+
+use super::ClusterError;
+use super::factory::Constructors;
+use super::machine::{AnyMachine, AnyReply};
+use crate::ClusterMachine;
+use crate::remote::machine::{Codec, decode_query, short_name};
+
+/// The log for which a factory makes a state machine.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct LogContext {
+    /// Name by which programs find the log. It is the same on all hosts.
+    pub name: String,
+}
+
+impl LogContext {
+    /// Returns the context of the log with this name, for example to test a machine by itself.
+    pub fn new(name: impl Into<String>) -> Self {
+        Self { name: name.into() }
+    }
+}
+
+/// One kind, without its type.
+pub(super) struct Kind {
+    pub(super) machine: MachineType,
+    /// Name of the type, by which clients in other processes check it.
+    pub(super) type_name: String,
+    pub(super) version: u16,
+    pub(super) switches_by_itself: bool,
+    pub(super) codec: fn() -> Codec<AnyMachine>,
+    pub(super) constructors: Constructors,
+}
+
+impl Kind {
+    pub(super) fn new<S: ClusterMachine>(constructors: Constructors) -> Self {
+        Self {
+            machine: MachineType::of::<S>(),
+            type_name: short_name::<S>(),
+            version: S::LATEST_VERSION,
+            switches_by_itself: S::SWITCHES_BY_ITSELF,
+            codec: || Codec {
+                command: S::accept_command,
+                reply: AnyReply::encode,
+                query: |query| {
+                    decode_query(query, |machine: &AnyMachine| {
+                        (machine.downcast::<S>(), machine.factory.may_be_slow())
+                    })
+                },
+                needs_its_chunks: S::NEEDS_ITS_CHUNKS,
+            },
+            constructors,
+        }
+    }
+
+    /// Fails if a log of this kind cannot have this policy.
+    pub(super) fn check(&self, policy: Policy) -> Result<(), String> {
+        if self.constructors.is_on_disk() && policy.durability == Durability::Memory {
+            return Err(
+                "a machine on disk needs its snapshots on disk: choose a policy without `memory`"
+                    .into(),
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Type of state machine that a call has named.
+#[derive(Clone, Copy)]
+pub(super) struct MachineType {
+    id: TypeId,
+    name: &'static str,
+}
+
+impl MachineType {
+    pub(super) fn of<S: 'static>() -> Self {
+        Self {
+            id: TypeId::of::<S>(),
+            name: type_name::<S>(),
+        }
+    }
+}
+
+/// All kinds of a host, by their names.
+#[derive(Default)]
+pub(super) struct Kinds(pub(super) BTreeMap<String, Kind>);
+
+impl Kinds {
+    /// Returns the names of the kinds that have this type, at least one.
+    pub(super) fn names_of(&self, machine: MachineType) -> Result<Vec<&str>, ClusterError> {
+        let kinds = self
+            .0
+            .iter()
+            .filter(|(_, kind)| kind.machine.id == machine.id);
+        let names: Vec<_> = kinds.map(|(name, _)| name.as_str()).collect();
+        if names.is_empty() {
+            let why = format!("add {} with `ClusterConfig::machine`", machine.name);
+            return Err(ClusterError::Config(why));
+        }
+        Ok(names)
+    }
+
+    /// Fails unless the `kind` of the log `name` has this type.
+    pub(super) fn check(
+        &self,
+        name: &str,
+        kind: &str,
+        machine: MachineType,
+    ) -> Result<(), ClusterError> {
+        if self
+            .0
+            .get(kind)
+            .is_some_and(|kind| kind.machine.id == machine.id)
+        {
+            return Ok(());
+        }
+        let why = format!("log {name:?} is a {kind:?}, not a {}", machine.name);
+        Err(ClusterError::Refused(why))
+    }
+}

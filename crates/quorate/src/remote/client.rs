@@ -1,0 +1,282 @@
+//! Typed client of a cluster whose members run in other processes.
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_core::{
+    ClusterId, Encoding, Position, ReadOptions, StateMachine, TypedStateMachine, decode_command,
+};
+#[cfg(doc)]
+use quorate_core::{ReadLevel, RequestError};
+use quorate_engine::HistoryId;
+use quorate_node::runtime::buffers;
+use quorate_node::{Applied, SessionConfig};
+use quorate_transport::Caller;
+use serde::de::DeserializeOwned;
+
+use super::feed::{Feed, FeedCursor};
+use super::{ClientError, ClusterMachine, Members, Watch};
+
+/// Addresses, timeouts and encryption of a [`Client`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ClientConfig {
+    /// Id of the cluster. Members of another one refuse the client.
+    pub cluster: ClusterId,
+    /// Addresses at which members [serve clients](crate::serve_clients), as `host:port`. Names are
+    /// resolved at each attempt.
+    pub members: Vec<String>,
+    /// [History](quorate_node::Node::history) of the log. Default: that of the first member that answers.
+    pub history: Option<HistoryId>,
+    /// Timeouts of commands and reads.
+    pub timeouts: SessionConfig,
+    /// Encrypts the connections. Default: none.
+    #[cfg(feature = "tls")]
+    pub tls: Option<quorate_transport::ClientTls>,
+}
+
+impl ClientConfig {
+    /// Returns the default settings for these members.
+    pub fn new<A: ToString>(cluster: ClusterId, members: impl IntoIterator<Item = A>) -> Self {
+        Self {
+            cluster,
+            members: members.into_iter().map(|one| one.to_string()).collect(),
+            history: None,
+            timeouts: SessionConfig::default(),
+            #[cfg(feature = "tls")]
+            tls: None,
+        }
+    }
+
+    #[cfg_attr(not(feature = "tls"), allow(clippy::unused_self, reason = "for TLS"))]
+    pub(super) fn caller(&self) -> Caller {
+        #[cfg(feature = "tls")]
+        if let Some(tls) = &self.tls {
+            return Caller::TlsClient(tls.clone());
+        }
+        Caller::Client
+    }
+}
+
+/// Client of one log: of members that [serve clients](crate::serve_clients), or of a log of a
+/// [cluster](crate::ClusterClient), which it follows from host to host.
+///
+/// It connects when it is first used, and turns to the next member after a failure. In a cluster,
+/// each call begins at the nearest live copy. Otherwise it stays with a member that answers.
+///
+/// Clones share the connections and the session. Concurrent commands are applied
+/// in any order, as in a [`Session`](quorate_node::Session).
+///
+/// A future that is dropped or not polled stops no other caller. A client may be used on several
+/// runtimes, and outlive them. For a runtime without worker threads, its connections run on a thread
+/// named `quorate-client`, of which a process has at most one.
+///
+/// A client belongs to one [history](quorate_node::Node::history) of one log, and sends nothing to members of another.
+///
+/// ```no_run
+/// # use quorate::{ClusterId, ReadLevel};
+/// # use quorate::{Client, ClientConfig, ClientError, Queryable};
+/// # async fn run<Jobs: Queryable>(put: Jobs::Command, count: Jobs::Query) -> Result<(), ClientError> {
+/// let client = Client::<Jobs>::new(ClientConfig::new(ClusterId(1), ["a:7000", "b:7000", "c:7000"]));
+/// let applied = client.execute(&put).await?;
+/// let waiting = client.read(ReadLevel::Local.after(applied.position), &count).await?.reply;
+/// # Ok(())
+/// # }
+/// ```
+pub struct Client<S> {
+    members: Arc<Members>,
+    machine: PhantomData<fn() -> S>,
+}
+
+impl<S: StateMachine> Client<S> {
+    /// Creates a client. It must be used within a tokio runtime.
+    pub fn new(config: ClientConfig) -> Self {
+        Self::of(Members::at(config).into())
+    }
+
+    pub(crate) const fn of(members: Arc<Members>) -> Self {
+        Self {
+            members,
+            machine: PhantomData,
+        }
+    }
+
+    /// Returns the history to which this client belongs. `None` until a member has named one.
+    pub fn history(&self) -> Option<HistoryId> {
+        self.members.history()
+    }
+
+    /// Sends a command until its outcome is known. It is applied exactly once.
+    ///
+    /// # Errors
+    /// [`RequestError::Unknown`] if the deadline passed, or the session expired, while the outcome
+    /// was unknown. After [`ClientError::Answer`], the command was applied. After any other error it
+    /// never will be.
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: the command may still be applied, at most once, and its reply is lost.
+    pub async fn execute(
+        &self,
+        command: &S::Command,
+    ) -> Result<Applied<<S as TypedStateMachine>::Reply>, ClientError>
+    where
+        S: TypedStateMachine,
+    {
+        let bytes = buffers::short_lived(&|bytes| S::ENCODING.write(command, bytes))?;
+        decode(&self.members.apply(S::version_of(command), bytes).await?)
+    }
+
+    /// Does the same for a machine with its own encoding, which gets these bytes.
+    ///
+    /// # Errors
+    /// As [`Self::execute`].
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: the command may still be applied, at most once, and its reply is lost.
+    pub async fn propose(
+        &self,
+        command: impl Into<Bytes>,
+    ) -> Result<Applied<S::Reply>, ClientError> {
+        decode(&self.members.apply(0, command.into()).await?)
+    }
+
+    /// Does the same for a command that the machine knows only since this
+    /// [`version`](ClusterMachine::LATEST_VERSION).
+    ///
+    /// # Errors
+    /// As [`Self::execute`]. The kind is `Version` until that version is in force.
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: the command may still be applied, at most once, and its reply is lost.
+    pub async fn propose_since(
+        &self,
+        version: u16,
+        command: impl Into<Bytes>,
+    ) -> Result<Applied<S::Reply>, ClientError> {
+        decode(&self.members.apply(version, command.into()).await?)
+    }
+
+    /// Answers a query at the read level of the log's policy. Outside a cluster, that is
+    /// [`ReadLevel::Linearizable`].
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
+    pub async fn query(&self, query: &S::Query) -> Result<Applied<S::Answer>, ClientError>
+    where
+        S: ClusterMachine,
+    {
+        let query = Encoding::encode_in_any(query)?.into();
+        decode(&self.members.query(query).await?)
+    }
+
+    /// Answers a query with the consistency that `options` ask for, a [`ReadLevel`] or a
+    /// [`ReadOptions`]. The result has the log index of the state that was read.
+    ///
+    /// # Errors
+    /// [`ClientError`]. [`RequestError::Stopped`] also if the query panics on every member.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
+    pub async fn read(
+        &self,
+        options: impl Into<ReadOptions>,
+        query: &S::Query,
+    ) -> Result<Applied<S::Answer>, ClientError>
+    where
+        S: ClusterMachine,
+    {
+        let query = Encoding::encode_in_any(query)?.into();
+        decode(&self.members.read(options.into(), query).await?)
+    }
+
+    /// Returns the answer to a query as [`Self::query`] does, and again whenever it has changed.
+    pub fn watch(&self, query: &S::Query) -> Watch<S::Answer>
+    where
+        S: ClusterMachine,
+    {
+        let query = Encoding::encode_in_any(query).map(Bytes::from);
+        Watch::new(Arc::clone(&self.members), query.map_err(ClientError::from))
+    }
+
+    /// Returns a copy of the whole state.
+    ///
+    /// A member sends its state to one client at a time, and refuses others as overloaded.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
+    pub async fn state(&self, options: impl Into<ReadOptions>) -> Result<Applied<S>, ClientError>
+    where
+        S: TypedStateMachine,
+    {
+        let Applied { position, reply } =
+            Arc::clone(&self.members).snapshot(options.into()).await?;
+        if is_later_state(reply.first(), S::VERSION) {
+            return Err(ClientError::Answer(position));
+        }
+        let reply =
+            S::restore(&mut reply.into_iter()).map_err(|_| ClientError::Answer(position))?;
+        Ok(Applied { position, reply })
+    }
+
+    /// Returns the commands that are applied at `from` or later, from whichever member has them.
+    pub fn feed(&self, from: Position) -> Feed<S> {
+        self.resume_feed(FeedCursor::anywhere(from))
+    }
+
+    /// Continues the feed that has returned `cursor`. It fails if that was of another log or history.
+    pub fn resume_feed(&self, cursor: FeedCursor) -> Feed<S> {
+        Feed::of_client(Arc::clone(&self.members), cursor)
+    }
+
+    /// Closes the session, so that the members can drop its replies before it expires. A further
+    /// command opens another one. In a cluster, it stays open while this process has other clients of
+    /// the log, so there is no need for this call.
+    ///
+    /// # Errors
+    /// [`ClientError`]; the session then expires.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: a session that stays open expires.
+    pub async fn close(self) -> Result<(), ClientError> {
+        self.members.close().await
+    }
+}
+
+pub(super) fn decode<T: DeserializeOwned>(
+    answer: &Applied<Bytes>,
+) -> Result<Applied<T>, ClientError> {
+    let position = answer.position;
+    let reply = decode_command(&answer.reply).ok_or(ClientError::Answer(position))?;
+    Ok(Applied { position, reply })
+}
+
+/// Returns `true` if the snapshot of a typed machine that begins with this chunk is of a later
+/// version than `known`. Its `upgrade` might take that for a former one.
+pub(crate) fn is_later_state(first: Option<&Bytes>, known: u16) -> bool {
+    let version = first.and_then(|chunk| chunk.first_chunk().copied());
+    version.map(u16::from_le_bytes) > Some(known)
+}
+
+impl<S> Clone for Client<S> {
+    fn clone(&self) -> Self {
+        Self {
+            members: Arc::clone(&self.members),
+            machine: PhantomData,
+        }
+    }
+}
+
+impl<S> fmt::Debug for Client<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let session = self.members.retrying.session();
+        f.debug_struct("Client").field("session", &session).finish()
+    }
+}

@@ -1,0 +1,207 @@
+//! The answer to a query, again whenever it has changed.
+
+use std::fmt;
+use std::future::poll_fn;
+use std::marker::PhantomData;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker, ready};
+
+use bytes::Bytes;
+use futures_core::Stream;
+use quorate_core::Position;
+use quorate_node::Applied;
+use quorate_node::log::retries::lock;
+use quorate_node::runtime::background::{Background, steady_runtime};
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::ClientError;
+use super::client::decode;
+use super::members::Members;
+use super::shared_query::{Level, QUERY_GAP, Seen, SharedQuery};
+
+/// Answers to one query: the present one, and then each that differs from the last.
+///
+/// An expiry is a change like a command. Answers come in the order of the log. A watch leaves out
+/// those that pass while it is not asked, or within some 20 ms; a [`Feed`](crate::Feed) misses
+/// nothing. The query runs again after the log has changed, so keep it short. Watches with equal
+/// queries share these runs, if their clients share a session.
+///
+/// As a [`Stream`], it ends after an error that is not [retryable](ClientError::is_retryable).
+///
+/// ```no_run
+/// # use quorate::{Client, ClientError, Queryable};
+/// # async fn run<Locks: Queryable<Answer = bool>>(locks: Client<Locks>, is_held: Locks::Query) -> Result<(), ClientError> {
+/// let mut held = locks.watch(&is_held);
+/// while held.next().await?.reply {}
+/// println!("the lock is free");
+/// # Ok(())
+/// # }
+/// ```
+pub struct Watch<A> {
+    answers: Answers,
+    has_ended: bool,
+    answer: PhantomData<fn() -> A>,
+}
+
+/// The part of a watch that does not depend on the state machine.
+struct Answers {
+    members: Arc<Members>,
+    query: Result<Arc<SharedQuery>, ClientError>,
+    last: Option<Seen>,
+    /// Runs from the first poll until the caller takes an answer, or until a final error.
+    task: Background<ClientError>,
+    offer: Arc<Mutex<Offer>>,
+}
+
+/// Result for the next poll of the caller. That may come much later, so the task keeps it current.
+#[derive(Default)]
+struct Offer {
+    /// An answer has the time at which it was last known to be the present one.
+    next: Option<Result<(Seen, Instant), ClientError>>,
+    caller: Option<Waker>,
+}
+
+impl<A: DeserializeOwned> Watch<A> {
+    pub(super) fn new(members: Arc<Members>, query: Result<Bytes, ClientError>) -> Self {
+        Self {
+            answers: Answers {
+                query: query.map(|bytes| members.watched.get(bytes)),
+                members,
+                last: None,
+                task: Background::default(),
+                offer: Arc::default(),
+            },
+            has_ended: false,
+            answer: PhantomData,
+        }
+    }
+
+    /// Waits for the next answer.
+    ///
+    /// # Errors
+    /// As [`Client::read`](crate::Client::read). The watch can be asked again after each.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: the watch goes on following the log. The next call gets an answer that a
+    /// member has given or confirmed within the [`patience`](quorate_node::SessionConfig::patience).
+    pub async fn next(&mut self) -> Result<Applied<A>, ClientError> {
+        decode(&poll_fn(|context| self.answers.poll(context)).await?)
+    }
+}
+
+impl Answers {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Applied<Bytes>, ClientError>> {
+        let query = self.query.clone()?;
+        let begin = || {
+            self.offer = Arc::default();
+            follow(
+                Arc::clone(&self.members),
+                query,
+                self.last.clone(),
+                Arc::clone(&self.offer),
+            )
+        };
+        if let Poll::Ready(error) = self.task.poll(context, &steady_runtime(), begin) {
+            return Poll::Ready(Err(error?));
+        }
+        let age_max = self.members.retrying.config().patience;
+        let mut offer = lock(&self.offer);
+        let next = match offer.next.take() {
+            Some(Ok((seen, confirmed_at))) if confirmed_at.elapsed() <= age_max => Ok(seen),
+            Some(Err(error)) => Err(error),
+            _ => {
+                offer.caller = Some(context.waker().clone());
+                return Poll::Pending;
+            }
+        };
+        drop(offer);
+        self.task = Background::default();
+        Poll::Ready(Ok(self.last.insert(next?).0.clone()))
+    }
+}
+
+/// Offers the present answer whenever it differs from the one that the caller has `taken`. Returns
+/// an error that asking again does not mend.
+async fn follow(
+    members: Arc<Members>,
+    query: Arc<SharedQuery>,
+    taken: Option<Seen>,
+    offer: Arc<Mutex<Offer>>,
+) -> ClientError {
+    let is_new = |seen: &Seen| {
+        taken
+            .as_ref()
+            .is_none_or(|taken| taken.0.reply != seen.0.reply)
+    };
+    let mut last = taken.clone();
+    let mut is_offering = false;
+    loop {
+        let next = match next_answer(&members, &query, last.as_ref(), is_offering).await {
+            Ok(seen) => {
+                last = Some(seen.clone());
+                is_new(&seen).then(|| Ok((seen, Instant::now())))
+            }
+            Err(error) if error.is_retryable() => Some(Err(error)),
+            Err(error) => return error,
+        };
+        is_offering = next.is_some();
+        lock(&offer).next = next;
+        if is_offering {
+            let caller = lock(&offer).caller.take();
+            caller.into_iter().for_each(Waker::wake);
+            // A caller who waits ends this task meanwhile.
+            sleep(QUERY_GAP).await;
+        }
+    }
+}
+
+/// Returns the answer after the next change of the log. If `confirms` is set, it returns the `last`
+/// one again when the log has not changed for a while.
+async fn next_answer(
+    members: &Arc<Members>,
+    query: &SharedQuery,
+    last: Option<&Seen>,
+    confirms: bool,
+) -> Result<Seen, ClientError> {
+    let Some((last, not_before)) = last else {
+        return query
+            .read_alone(members, Level::OfPolicy, Position::ZERO)
+            .await;
+    };
+    let was_away = not_before.elapsed() > members.retrying.config().patience;
+    sleep_until(*not_before).await;
+    let applied = if confirms {
+        members.ask_for_change(last.position).await?
+    } else {
+        members.until_changed(last.position).await?
+    };
+    if applied == last.position {
+        Ok((last.clone(), Instant::now()))
+    } else if was_away {
+        // The member may have applied that change long ago, and be cut off since.
+        query.read(members, Level::OfPolicy, applied).await
+    } else {
+        query.read(members, Level::Local, applied).await
+    }
+}
+
+impl<A: DeserializeOwned> Stream for Watch<A> {
+    type Item = Result<Applied<A>, ClientError>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.has_ended {
+            return Poll::Ready(None);
+        }
+        let answer = ready!(self.answers.poll(context)).and_then(|answer| decode(&answer));
+        self.has_ended = answer.as_ref().is_err_and(|error| !error.is_retryable());
+        Poll::Ready(Some(answer))
+    }
+}
+
+impl<A> fmt::Debug for Watch<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Watch").finish_non_exhaustive()
+    }
+}

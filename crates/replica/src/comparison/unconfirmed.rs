@@ -1,0 +1,46 @@
+//! A state that another build of the state machine has computed from old commands.
+//!
+//! That build may give a command another result than the one that its client got. If all members
+//! did so, they would still agree. So such a member sends no digest, and has no part in a majority.
+//! Any digest that it receives is thus from a member without that doubt, and an equal one confirms
+//! its state. Until then it votes and stores entries, but serves no client and takes no snapshot.
+
+use quorate_core::{Position, ReplicatedLog, SenderInfo, StateDigest, StateMachine};
+
+use crate::Replica;
+use crate::event::Effects;
+
+impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
+    /// Holds the state back until another member has confirmed it. Call it before the first input.
+    #[doc(hidden)]
+    pub fn await_confirmation(&mut self) {
+        self.condition.on_unconfirmed();
+        self.comparison.last_old = self.log.status().last;
+    }
+
+    /// Returns `true` from [`Self::await_confirmation`] until the state is confirmed.
+    #[doc(hidden)]
+    pub const fn is_unconfirmed(&self) -> bool {
+        self.condition.is_unconfirmed()
+    }
+
+    /// Lets an empty member share the doubt of a sender, whose old commands it is about to apply.
+    pub(super) fn share_doubt(&mut self, info: &SenderInfo, out: &mut Effects<L, S>) {
+        let is_empty = self.leading.status.last == Position::ZERO;
+        if info.state == Some(StateDigest::WITHHELD) && is_empty && !self.is_unconfirmed() {
+            self.await_confirmation();
+            // Commands that wait for a leader would get their replies from the state in doubt.
+            self.fail_requests(out);
+        }
+    }
+
+    /// Ends the doubt if another member has the same state behind all old commands.
+    pub(super) fn seek_confirmation(&mut self) {
+        let comparison = &mut self.comparison;
+        // A new leader may have dropped entries.
+        comparison.last_old = comparison.last_old.min(self.leading.status.last);
+        if self.log.is_sound() && comparison.digests.is_shared_since(comparison.last_old) {
+            self.condition.on_confirmed();
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! The replica's own part of the replicated state, and its form in a snapshot.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_core::parts::mix;
+use quorate_core::{Configuration, Generation, NodeId, Position, StateMachine, Timestamp, fields};
+use serde::{Deserialize, Serialize};
+
+use crate::feed::Skipped;
+use crate::session::table::Sessions;
+use crate::write::origins::Origins;
+
+/// Replicated state of the replica itself, in addition to the state machine.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Bookkeeping {
+    /// Log time.
+    pub(crate) time: Timestamp,
+    /// Applied commands of each member.
+    pub(crate) origins: Origins,
+    /// Last applied configuration and its log index.
+    pub(crate) configured: Option<(Position, Configuration)>,
+    /// Latest version of commands that every member knows, and the log index of that record. Stored as fields.
+    #[serde(skip)]
+    pub(crate) version: Option<(Position, u16)>,
+    /// Member that has computed this state, or has seen a majority agree on it. On any other, it is
+    /// a copy. Stored as a field, and not part of the digest.
+    #[serde(skip)]
+    pub(crate) author: Option<NodeId>,
+    /// Id of the archived state from which the log began. Stored as a field, and not part of the digest.
+    #[serde(skip)]
+    pub(crate) restored_from: Option<u64>,
+    /// Version of the last switch. Stored as a field that older programs refuse.
+    #[serde(skip)]
+    pub(crate) switched: Option<u16>,
+    /// Present generation, unless that is the first. Stored as fields that older programs refuse.
+    #[serde(skip)]
+    pub(crate) generation: Option<Box<Generation>>,
+    /// `true` if the last entry is a seal. Stored likewise.
+    #[serde(skip)]
+    pub(crate) is_sealed: bool,
+    /// Commands that the feed leaves out. Stored as fields.
+    #[serde(skip)]
+    pub(crate) skipped: Skipped,
+    /// Client sessions. They have their own frames, because there may be many.
+    #[serde(skip)]
+    pub(crate) sessions: Sessions,
+}
+
+const VERSION: u8 = 1;
+const VERSION_AT: u8 = 2;
+const AUTHOR: u8 = 3;
+/// The tags in between are those of [`Skipped`].
+const RESTORED_FROM: u8 = 7;
+const SWITCHED: u8 = fields::REQUIRED + 1;
+const SEALED: u8 = fields::REQUIRED + 2;
+const GENERATION: u8 = fields::REQUIRED + 3;
+
+impl Bookkeeping {
+    /// Returns a fingerprint of this and the state machine.
+    pub(crate) fn digest<S: StateMachine>(&self, machine: &S) -> u64 {
+        // Its index identifies a configuration.
+        let configured = self.configured.as_ref().map_or(0, |(at, _)| at.get());
+        let machine = mix(machine.digest(), self.origins.digest());
+        mix(
+            mix(mix(machine, self.sessions.digest()), self.time.0),
+            configured,
+        )
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
+        let mut bytes = postcard::to_extend(self, Vec::new())
+            .expect("a vector takes all, and these types serialize without failing");
+        if let Some((at, version)) = self.version {
+            fields::push(&mut bytes, VERSION, version.into());
+            fields::push(&mut bytes, VERSION_AT, at.get());
+        }
+        if let Some(author) = self.author {
+            fields::push(&mut bytes, AUTHOR, author.get());
+        }
+        if let Some(id) = self.restored_from {
+            fields::push(&mut bytes, RESTORED_FROM, id);
+        }
+        if let Some(version) = self.switched {
+            fields::push(&mut bytes, SWITCHED, version.into());
+        }
+        if self.is_sealed {
+            fields::push(&mut bytes, SEALED, 1);
+        }
+        if let Some(generation) = &self.generation {
+            generation.append_to(&mut bytes, GENERATION);
+        }
+        self.skipped.append_to(&mut bytes);
+        bytes.into()
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (mut this, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
+        let (mut at, mut version) = (Position::ZERO, None);
+        fields::read(rest, |tag, value| {
+            match tag {
+                VERSION => version = u16::try_from(fields::number(value)?).ok(),
+                VERSION_AT => at = Position(fields::number(value)?),
+                AUTHOR => this.author = Some(NodeId(fields::number(value)?)),
+                RESTORED_FROM => this.restored_from = Some(fields::number(value)?),
+                SWITCHED => this.switched = Some(fields::number(value)?.try_into().ok()?),
+                SEALED => this.is_sealed = true,
+                GENERATION => {
+                    this.generation = Some(postcard::from_bytes(&fields::joined(rest, tag)?).ok()?);
+                }
+                _ => return Some(false),
+            }
+            Some(true)
+        })?;
+        this.version = version.map(|version| (at, version));
+        this.skipped = Skipped::read(rest)?;
+        Some(this)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bookkeeping_grows_by_fields_that_older_programs_skip() {
+        let mut book = Bookkeeping::default();
+        let plain = book.encode();
+        book.version = Some((Position(300), 2));
+        let grown = book.encode();
+        assert_eq!(grown[plain.len()..], [1, 1, 2, 2, 2, 44, 1]);
+        let read = |bytes: &[u8]| Bookkeeping::decode(bytes).map(|book| book.version);
+        assert_eq!(read(&plain), Some(None));
+        assert_eq!(read(&grown), Some(book.version));
+        let later = |tag| [&grown[..], &[tag, 1, 7]].concat();
+        assert_eq!(read(&later(99)), Some(book.version));
+        assert_eq!(read(&later(fields::REQUIRED)), None);
+        let restored = Bookkeeping::decode(&later(7)).expect("valid fields");
+        assert_eq!(restored.restored_from, Some(7));
+        assert_eq!(restored.encode(), later(7));
+        book.author = Some(NodeId(7));
+        assert_eq!(book.encode(), later(3));
+        let author = Bookkeeping::decode(&later(3)).map(|read| read.author);
+        assert_eq!(author, Some(book.author));
+        book.switched = Some(2);
+        assert_eq!(book.encode(), [&later(3)[..], &[129, 1, 2]].concat());
+        let switched = Bookkeeping::decode(&book.encode()).map(|read| read.switched);
+        assert_eq!(switched, Some(book.switched));
+    }
+
+    /// All later versions must read these.
+    #[test]
+    fn a_seal_and_a_generation_have_these_bytes() {
+        let generation = b"\x01\x09\0\0\x23raft/push/quorum/linearizable/fsync\x07\0\0\0\x02\x06";
+        let fields = [&[130, 1, 1, 131, 46][..], generation].concat();
+        let bytes = [&Bookkeeping::default().encode()[..], &fields].concat();
+        let book = Bookkeeping::decode(&bytes).expect("valid fields");
+        assert_eq!(book.encode(), bytes);
+        assert!(book.is_sealed);
+        let entry = book.generation.expect("it has one").first_entry();
+        assert_eq!((entry.first, entry.epoch.round), (Position(10), 7));
+        assert_eq!(
+            entry.batch.body(),
+            [&[0, 0, 1, 46][..], generation].concat()
+        );
+        assert_eq!(quorate_core::Batch::seal().label().sequence, 1 << 60);
+    }
+}

@@ -1,0 +1,92 @@
+//! Replicated state, and the queue of committed entries that are not applied yet.
+
+use alloc::collections::VecDeque;
+
+use quorate_core::{Committed, Epoch, Position, Ticket};
+
+use super::snapshot::bookkeeping::Bookkeeping;
+use super::snapshot::image::Restored;
+
+/// State after all applied entries.
+pub(super) struct State<S> {
+    pub(super) machine: S,
+    pub(super) bookkeeping: Bookkeeping,
+    pub(super) applied: Position,
+    /// Epoch of the entry at `applied`.
+    pub(super) epoch: Epoch,
+}
+
+impl<S> State<S> {
+    /// Creates the state of a snapshot, or the one before the first command.
+    pub(super) fn of(mut restored: Restored<S>) -> Self {
+        let snapshot = restored.snapshot;
+        let resumed = restored
+            .resumed
+            .map(|(position, epoch, _)| (position, epoch));
+        let taken = snapshot.map(|snapshot| (snapshot.position, snapshot.epoch));
+        let (applied, epoch) = resumed.or(taken).unwrap_or_default();
+        restored.bookkeeping.skipped.begin(applied);
+        Self {
+            machine: restored.machine,
+            bookkeeping: restored.bookkeeping,
+            applied,
+            epoch,
+        }
+    }
+
+    /// Returns the log index of the last configuration in the state, or zero.
+    pub(super) fn configured(&self) -> Position {
+        let last = self.bookkeeping.configured.as_ref();
+        last.map_or(Position::ZERO, |(at, _)| *at)
+    }
+}
+
+/// Entries that are committed but not applied yet.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    pub(super) runs: VecDeque<Committed>,
+    pub(super) bytes: u64,
+    /// `true` to split runs that weigh more than may be applied at once.
+    pub(super) splits: bool,
+}
+
+impl Backlog {
+    /// Removes all entries.
+    pub(super) fn clear(&mut self) {
+        self.runs.clear();
+        self.bytes = 0;
+    }
+
+    /// Removes the next entries and returns them with their weight.
+    pub(super) fn next(&mut self, bytes_max: u64) -> Option<(Committed, u64)> {
+        let mut run = self.runs.pop_front()?;
+        let whole = run.batch.weight();
+        self.bytes -= whole;
+        let end = if whole <= bytes_max || !self.splits {
+            run.batch.len()
+        } else {
+            run.batch.fit(0, bytes_max)
+        };
+        if end < run.batch.len() {
+            let rest = run.batch.slice(end, run.batch.len());
+            self.bytes += rest.weight();
+            self.runs.push_front(Committed {
+                first: run.first.plus(end),
+                epoch: run.epoch,
+                batch: rest,
+            });
+            run.batch = run.batch.slice(0, end);
+        }
+        let weight = run.batch.weight();
+        Some((run, weight))
+    }
+}
+
+/// What a member needs to continue after a command has panicked.
+#[derive(Debug)]
+pub(super) struct Panics<P> {
+    /// Log index of the command being applied, and the request id if a local client waits for it. `None` between commands.
+    pub(super) applying: Option<(Position, Option<Ticket>)>,
+    /// State before the first command, until there is a snapshot to rebuild the state from.
+    pub(super) initial: Option<P>,
+}
