@@ -1,5 +1,7 @@
 //! Start, recovery, event loop, founding and repair of members.
 //!
+//! This crate is internal to Quorate, and may change in any release. Programs use `quorate`.
+//!
 //! This crate decides who may vote and what is kept. It has no threads, sockets, clocks or source of
 //! random numbers: its driver passes a [`Disk`](quorate_journal::Disk), the time and a seed. So
 //! `quorate-node` and the simulator run the same code.

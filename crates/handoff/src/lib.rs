@@ -1,5 +1,7 @@
 //! Queues between threads and tasks, for cases in which those of tokio and std cost more.
 //!
+//! This crate is internal to Quorate, and may change in any release. Programs use `quorate`.
+//!
 //! The event loop of a member is one task. It gets its inputs through two kinds of channels:
 //!
 //! - [`batch_queue`] carries requests and messages from many producers. The consumer takes all queued items at once.

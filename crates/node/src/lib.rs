@@ -1,7 +1,8 @@
 //! Runtime of replicated logs, on tokio.
 //!
-//! Programs start with a `Cluster` (feature `policy`). It places logs on its hosts, and replaces
-//! the copies that it loses. This page describes the layers below it.
+//! This crate is internal to Quorate, and may change in any release. Programs use `quorate`.
+//! That crate builds `Cluster` on this one, and shows [`Host`] and [`Node`]. Their methods that are
+//! hidden from the documentation serve only `Cluster` and the key-value server.
 //!
 //! A [`Host`] runs many logs with one directory and one port for other hosts, and repairs them.
 //! Each is a [`Node`], which can also run alone.
@@ -32,8 +33,7 @@
 //! - **Clean end.** When [`Node::stop`] returns, no task or thread of the member runs, and another process may use its
 //!   directory.
 //! - **Exactly once, on request.** A [`Session`] sends its commands again, through any member, until the outcome is
-//!   known. Each is applied once. A [`Client`] does the same from another process.
-//! - **A feed of changes.** [`Node::feed`] returns the applied commands in order, each once, and never holds up the member.
+//!   known. Each is applied once.
 //!
 //! # Example: a cluster of one member
 //! ```

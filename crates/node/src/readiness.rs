@@ -16,9 +16,11 @@ const READ_WAIT: Duration = Duration::from_millis(200);
 
 /// A [`Node`] without its type, as far as a probe needs it.
 pub trait Probed: Send + Sync {
+    /// Returns the disk id and the start number of the member.
     fn present_start(&self) -> (Incarnation, Life);
     /// Begins a linearizable read. The task tells whether it has succeeded.
     fn begin_read(&self) -> JoinHandle<bool>;
+    /// Returns the state of the log, as the keeper sees it.
     fn probe(&self) -> LogState;
 }
 

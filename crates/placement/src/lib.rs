@@ -1,5 +1,7 @@
 //! Decisions of a cluster: its hosts, the hosts of each log, and the steps that keep both whole.
 //!
+//! This crate is internal to Quorate, and may change in any release. Programs use `quorate`.
+//!
 //! ```text
 //! catalog   hosts, logs, goals                        a value that the entries of one log change
 //! view      catalog + reports ─► verdicts             on every host; all others read it

@@ -36,39 +36,41 @@
 //! [`Node::start`] repairs nothing, and **a majority of empty directories founds a second cluster**.
 //! `docs/limits.md` lists what can lose data.
 //!
-//! # Crates
+//! # Features
 //!
-//! | task | module | feature | crate |
-//! |---|---|---|---|
-//! | write a state machine or a protocol | [`core`] | | `quorate-core` |
-//! | use Raft | `raft` | `raft` | `quorate-raft` |
-//! | use Multi-Paxos | `paxos` | `paxos` | `quorate-paxos` |
-//! | use primary-backup replication without consensus | `primary_backup` | `primary-backup` | `quorate-primary-backup` |
-//! | choose how entries reach the other members | `replication` | `replication` | `quorate-replication` |
-//! | run logs in a program | [`node`] | `node` | `quorate-node` |
-//! | choose their protocols at run time, or let a [`Cluster`] place them | [`node`] | `policy` | `quorate-node` |
-//! | read the catalog of a cluster | [`cluster`] | `policy` | `quorate-placement` |
-//! | restore any moment, from S3 or a directory | `archive` | `archive` | `quorate-node` |
-//! | test your program under faults, from a seed | `simulation` | `simulation` | `quorate-node` |
-//! | serve its metrics to Prometheus | [`node`] | `metrics` | `quorate-node` |
-//! | use the journal and snapshots alone | [`journal`] | `node` | `quorate-journal` |
-//! | use the links between members alone | [`transport`] | `node` | `quorate-transport` |
-//! | use a key-value state machine | `kv` | `kv-store` | `quorate-kv` |
-//! | serve it to Redis clients | `kv::server` | `kv-server` | `quorate-kv` |
+//! | to | turn on | and use |
+//! |---|---|---|
+//! | restore any moment, from S3 or a directory | `archive` | the module `archive` |
+//! | test your program under faults, from a seed | `simulation` | the module `simulation` |
+//! | serve metrics, health checks and a page | `metrics` | `Cluster::serve_http` |
+//! | encrypt the connections | `tls` | `ClusterConfig::tls` |
 //!
-//! `node` and `policy`, and with it all protocols, are enabled by default. This crate only
-//! re-exports the others, which can also be used directly. What these pages do not show is
-//! internal, and may change in any release.
+//! # Single parts
+//!
+//! These crates can be used alone, and each begins with an example:
+//!
+//! | crate | contents |
+//! |---|---|
+//! | `quorate-core` | the traits for protocols and state machines |
+//! | `quorate-raft`, `quorate-paxos`, `quorate-primary-backup` | the protocols, without I/O |
+//! | `quorate-replication` | push, pull and mixed replication over any protocol |
+//! | `quorate-journal` | records and snapshots on disk |
+//! | `quorate-transport` | connections between members |
+//!
+//! The other crates below this one are internal. What these pages do not show may change in any
+//! release.
 #![forbid(unsafe_code)]
 // `clippy.toml` lists the ways around the seams of the simulation.
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 mod cluster;
 pub mod core;
+pub mod journal;
 pub mod node;
 mod remote;
 #[cfg(feature = "simulation")]
 pub mod simulation;
+pub mod transport;
 
 pub use quorate_core::{
     ApplyContext, Change, ClusterId, DiskState, Durability, Encoding, EncodingError, ErrorKind,
@@ -80,17 +82,14 @@ pub use quorate_node::{
     Applied, ClusterEnd, HistoryId, Host, HostConfig, HostError, LogConfig, Node, NodeConfig,
     OrderError, Session, SessionConfig, StopReason, random,
 };
-pub use quorate_paxos::{Paxos, PaxosConfig};
 pub use quorate_placement::{
-    Catalog, ChangeState, CommandLine, CopyHealth, Finding, Goal, Health, HostHealth, HostState,
-    KindHealth, Level as FindingLevel, Log as CatalogLog, LogHealth, LogId, LogSpec, ReadCopies,
-    Standing as CopyStanding,
+    Archived, Catalog, Change as CatalogChange, ChangeState, CommandLine, CopyHealth, Finding,
+    Goal, Health, HostEntry, HostHealth, HostRecord, HostState, KindHealth, Level as FindingLevel,
+    Log as CatalogLog, LogHealth, LogId, LogSpec, ReadCopies, Standing as CopyStanding, UnmetGoal,
 };
-pub use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
 pub use quorate_raft::{Raft, RaftConfig};
 #[cfg(feature = "tls")]
 pub use quorate_transport::{ClientTls, TlsFiles};
-pub use quorate_transport::{Faults, LinkFault, TrafficDirection};
 
 #[cfg(feature = "archive")]
 pub use self::cluster::archive;

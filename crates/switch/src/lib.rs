@@ -1,8 +1,9 @@
 //! The log behind `quorate::Cluster`: Raft, Multi-Paxos or primary-backup, chosen at run time, and
 //! changed while the log runs.
 //!
-//! Programs use it through `Cluster::set_policy`. This crate has no public interface of its own.
-//! The replica in `quorate-core` decides when a generation ends and the next begins. This log keeps
+//! This crate is internal to Quorate, and may change in any release. Programs use `quorate`.
+//!
+//! The replica in `quorate-replica` decides when a generation ends and the next begins. This log keeps
 //! their messages and records apart.
 //!
 //! | file | content |

@@ -48,7 +48,8 @@ use std::time::Instant;
 use std::{env, fmt, thread};
 
 use clap::Parser;
-use quorate::simulation::{Simulation, elapsed, run_seed};
+use quorate::simulation::internals::run_seed;
+use quorate::simulation::{Simulation, elapsed};
 use quorate_runtime_sim::gray;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;

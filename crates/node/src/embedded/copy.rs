@@ -8,17 +8,17 @@ use quorate_placement::{LogState, Peer, Task};
 
 use super::folders;
 use crate::log::request::Request;
-use crate::log::retries::lock;
 use crate::log::turns::Turns;
 use crate::readiness::Probed;
-use crate::runtime::BoxFuture;
 use crate::runtime::tasks::spawn_blocking;
+use crate::runtime::{BoxFuture, lock};
 use crate::{Host, HostError, LogConfig, Node, OrderError};
 
 /// A [`Node`] without its type.
 pub trait AnyNode: Probed {
     /// Returns its state, without the peers.
     fn state(&self) -> LogState;
+    /// Returns `true` once the member has stopped.
     fn has_ended(&self) -> bool;
     /// Waits until it has founded or joined a history.
     fn until_founded(&self) -> BoxFuture<'static, ()>;
@@ -28,11 +28,13 @@ pub trait AnyNode: Probed {
     fn progress(&self) -> BoxFuture<'static, Vec<Peer>>;
     /// Gives it an order. The keeper sees the outcome in its state.
     fn perform(&self, task: Task) -> BoxFuture<'_, ()>;
+    /// Promotes this member, by force if `force` is set.
     fn make_primary(&self, force: bool) -> BoxFuture<'_, Result<(), OrderError>>;
     /// Takes a complete snapshot, if it can.
     fn take_snapshot(&self) -> BoxFuture<'_, ()>;
     /// Replaces both snapshots that it keeps.
     fn rewrite_snapshots(&self) -> BoxFuture<'_, Result<(), String>>;
+    /// Stops the member.
     fn close(&self) -> BoxFuture<'_, ()>;
 }
 
@@ -138,6 +140,7 @@ pub fn state_of<S: StateMachine>(node: &Node<S>) -> LogState {
 
 /// Copy that is open.
 pub struct OpenCopy<T> {
+    /// The member, without the type of its state machine.
     pub node: Arc<dyn AnyNode>,
     /// Its turns, and their count at the last look.
     turns: (Turns, u64),

@@ -54,13 +54,17 @@ type Event<P> = Box<dyn FnOnce(&mut Driver<P>) + Send>;
 pub struct Driver<P: Program> {
     /// The program.
     pub program: P,
+    /// Id of this host.
     pub id: NodeId,
     keeper: Keeper,
+    /// Facts about this host, as the keeper sees them.
     pub local: Local,
+    /// The copies that run on this host.
     pub open: BTreeMap<CopyId, OpenCopy<P::Copy>>,
     /// Names of the logs whose copies were opened, for log lines after the catalog has dropped them.
     names: BTreeMap<CopyId, String>,
     host: Host,
+    /// Messages and calls to and from the other hosts.
     pub mailbox: Mailbox,
     disk: DiskCheck,
     /// Log that has the catalog.
@@ -233,10 +237,12 @@ impl<P: Program> Driver<P> {
         }
     }
 
+    /// Returns the time since the start of the driver.
     pub fn now(&self) -> quorate_core::Instant {
         self.mailbox.clocks.now()
     }
 
+    /// Returns the connections to the other hosts.
     pub fn transport(&self) -> quorate_transport::Transport {
         self.mailbox.transport.clone()
     }

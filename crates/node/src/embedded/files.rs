@@ -123,6 +123,7 @@ impl Replacement {
         })
     }
 
+    /// Writes the next part of the file.
     pub fn append(&mut self, part: &[u8]) -> io::Result<()> {
         if part.is_empty() {
             return Ok(());
@@ -162,10 +163,12 @@ impl Drop for Replacement {
 
 const LATER: &str = "a later version has written it";
 
+/// Returns the error for a file with wrong contents.
 pub fn invalid(why: impl Into<String>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, why.into())
 }
 
+/// Reads `bytes_max` bytes, or fewer at the end of the file.
 pub fn read_up_to(reader: &mut impl Read, bytes_max: u64) -> io::Result<Bytes> {
     let mut bytes = Vec::with_capacity(bytes_max as usize);
     reader.take(bytes_max).read_to_end(&mut bytes)?;
@@ -197,8 +200,11 @@ pub fn load_catalog<C: DeserializeOwned>(dir: &Path) -> Option<(u64, C)> {
 /// [pieces](crate::embedded::pieces::Pieces).
 #[derive(Debug, PartialEq, Eq)]
 pub struct BackupFile {
+    /// Name of the kind of its state machine.
     pub kind: String,
+    /// Last log index in its state.
     pub position: Position,
+    /// `true` if each chunk of the state follows its length.
     pub has_lengths: bool,
     /// Name of the log. `None` if an older program may have to read the file.
     pub log: Option<String>,

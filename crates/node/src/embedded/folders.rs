@@ -25,12 +25,11 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::files::Format;
-use crate::log::retries::lock;
-use crate::runtime::files;
 use crate::runtime::headroom::{Rebuilt, STATE};
 use crate::runtime::system::random;
 use crate::runtime::tasks::spawn_blocking;
 use crate::runtime::threads::Thread;
+use crate::runtime::{files, lock};
 
 const NOTE: &str = "note";
 const NOTE_FORMAT: Format = Format::new(b"QRTSTATE");
@@ -68,6 +67,7 @@ pub fn remove(path: &Path) {
 
 /// Folder of one machine. It is deleted with the last handle, unless it is kept.
 pub struct Folder {
+    /// Its place on the disk.
     pub path: PathBuf,
     is_kept: AtomicBool,
 }
@@ -160,6 +160,7 @@ impl Rebuilt for Folders {
 }
 
 impl Folders {
+    /// Creates the list of the folders below `root`.
     pub fn new(root: PathBuf) -> Self {
         Self {
             root,

@@ -25,6 +25,7 @@ use crate::runtime::any_disk::AnyDisk;
     reason = "each is a setting of its own"
 )]
 pub struct HostConfig {
+    /// Settings that hold for each log.
     pub node: NodeConfig,
     pub(crate) repairs: bool,
     pub(crate) learns_cluster: bool,

@@ -24,6 +24,7 @@ pub struct LogConfig<S: StateMachine> {
     /// Name of the log in log lines, if its user knows it by another than the host does.
     pub label: Option<String>,
     pub(super) has_catalog: bool,
+    /// Part of a full journal that the log may use.
     pub reserve: LastReserve,
     /// Founder that campaigns without waiting for an election timeout.
     pub first_leader: Option<NodeId>,

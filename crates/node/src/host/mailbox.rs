@@ -45,6 +45,7 @@ struct FirstLinks {
 }
 
 impl Host {
+    /// Returns the directory of the host.
     pub fn dir(&self) -> PathBuf {
         lock(&self.state.config).data_dir.clone()
     }

@@ -18,6 +18,7 @@ pub const DEFAULT_TIMING: Timing = Timing {
     lease_drift_ppm: None,
 };
 
+/// Returns the settings of Raft for these first voters and this timing.
 pub fn raft_config(voters: &[NodeId], timing: Timing) -> RaftConfig {
     let mut config = RaftConfig::for_voters(voters);
     config.election_timeout = timing.election_timeout;

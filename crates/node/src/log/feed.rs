@@ -9,6 +9,13 @@ use super::request::Request;
 use crate::Node;
 
 impl<S: StateMachine> Node<S> {
+    /// Returns the last applied log index, and the archived state from which the log began.
+    pub async fn origin(&self) -> Result<(Position, Option<u64>), RequestError> {
+        let (answer, answered) = oneshot::channel();
+        self.push(Request::Origin { answer })?;
+        answered.await.map_err(|_| RequestError::Stopped)
+    }
+
     /// Waits until the entry at `position` is applied. Returns the last log index that is.
     pub async fn until_applied(&self, position: Position) -> Result<Position, RequestError> {
         let may_be_delayed = |log: Status| {

@@ -13,9 +13,11 @@ const PAGE_BYTES: Knob = Knob::new("page of a feed", 256 << 10, 64);
 
 /// Place of the commands that a reader has asked for.
 pub enum FeedPage {
+    /// Commands from the log in memory.
     Log(AppliedCommands),
     /// The log has dropped them. The reader's own task looks for them, so that no write waits.
     Disk(StoredCommands, SnapshotStore<AnyDisk>),
+    /// The log has dropped the entry.
     Dropped,
 }
 

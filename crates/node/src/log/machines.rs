@@ -31,6 +31,7 @@ pub trait Machines<S>: Send + Sync {
         Ok(())
     }
 
+    /// Keeps the machine of a member that has stopped, for its next start.
     fn keep(&self, _: KeptState<S>) {}
 
     /// Removes the machine that it has kept. Deletes what is left of all others.

@@ -38,6 +38,7 @@ use crate::runtime::system::random;
 /// Clones are cheap and share the member. Dropping the last clone stops it, as [`Node::stop`] does. A [`Host`](crate::Host) holds a
 /// clone of each of its logs.
 pub struct Node<S: StateMachine> {
+    /// Queues and status that all clones share.
     pub handle: Arc<Handle<S>>,
 }
 
@@ -477,7 +478,7 @@ impl<S: StateMachine> Node<S> {
     }
 
     /// Queues a request for the event loop.
-    pub fn push(&self, request: Request<S>) -> Result<(), RequestError> {
+    pub(crate) fn push(&self, request: Request<S>) -> Result<(), RequestError> {
         let RequestLimits { retry_after, .. } = self.handle.refusal;
         let weight = request.weight();
         let memory = self.handle.memory.as_ref();

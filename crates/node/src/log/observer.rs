@@ -1,11 +1,13 @@
 //! Functions that look at a replica after each turn of its event loop.
 
 use quorate_core::snapshot_format::EntryStamp;
-use quorate_core::{Position, ReplicatedLog, StateMachine, Status};
+use quorate_core::{Position, ReplicatedLog, RequestError, StateMachine, Status};
 use quorate_journal::SnapshotStore;
 use quorate_replica::{Replica, SnapshotStream};
 
 use super::feed_page::FeedPage;
+use super::request::Request;
+use crate::Node;
 use crate::runtime::any_disk::AnyDisk;
 
 /// Snapshot files of a log.
@@ -13,15 +15,29 @@ pub type Files = SnapshotStore<AnyDisk>;
 
 /// Function that is called after each turn until it returns `false`. It must not block. The end of
 /// the event loop drops it.
-pub(crate) type Observer<S> = Box<dyn FnMut(&dyn Observed<S>, &Files) -> bool + Send>;
+pub type Observer<S> = Box<dyn FnMut(&dyn Observed<S>, &Files) -> bool + Send>;
+
+impl<S: StateMachine> Node<S> {
+    /// Adds an observer of this member. Fails if the member has stopped, or its queue is full.
+    #[doc(hidden)]
+    pub fn observe(&self, observer: Observer<S>) -> Result<(), RequestError> {
+        self.push(Request::Observe(observer))
+    }
+}
 
 /// A [`Replica`] of any protocol.
 pub trait Observed<S: StateMachine> {
+    /// Returns the status of the log.
     fn status(&self) -> Status;
+    /// Returns the last log index in the state.
     fn applied(&self) -> Position;
+    /// Returns the epoch and the log time of that entry, if they are known.
     fn applied_stamp(&self) -> Option<EntryStamp>;
+    /// Returns the state.
     fn machine(&self) -> &S;
+    /// Returns a snapshot of the state, unless the state cannot be used.
     fn copy(&self) -> Option<SnapshotStream<S::Snapshot>>;
+    /// Returns the applied commands that begin at `from`.
     fn page(&self, files: &Files, from: Position) -> FeedPage;
 }
 

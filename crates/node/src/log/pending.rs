@@ -28,6 +28,7 @@ enum Content<T> {
 }
 
 impl<T> PendingRequests<T> {
+    /// Creates an empty table.
     pub const fn new() -> Self {
         Self {
             slots: Vec::new(),

@@ -73,7 +73,7 @@ pub(crate) type OpenAnswer = oneshot::Sender<Result<SessionId, RequestError>>;
 pub(crate) type CloseAnswer = oneshot::Sender<Result<(), RequestError>>;
 
 /// Request of a client.
-pub enum Request<S: StateMachine> {
+pub(crate) enum Request<S: StateMachine> {
     Write {
         kind: WriteKind,
         command: Bytes,

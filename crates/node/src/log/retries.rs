@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::log::numbers::{Number, Sessions};
 use crate::runtime::clock::deadline_after;
+use crate::runtime::lock;
 use crate::runtime::system::random;
 use crate::runtime::tasks::boxed;
 use crate::{Applied, SessionConfig};
@@ -38,12 +39,15 @@ const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// Kind of a request, for the choice of a member.
 #[derive(Clone, Copy)]
 pub enum Access {
+    /// A request that changes nothing.
     Read,
+    /// A request that may change the state.
     Write,
 }
 
 /// A member that takes the requests of a session, in this process or in another one.
 pub trait Endpoint: Send + Sync + 'static {
+    /// Reply to a command.
     type Reply;
 
     /// Returns `false` for a place in the list that no member takes at present.
@@ -61,8 +65,10 @@ pub trait Endpoint: Send + Sync + 'static {
         None
     }
 
+    /// Opens a session that ends after `ttl` without a command.
     fn open(&self, ttl: Duration) -> impl Future<Output = Result<SessionId, RequestError>> + Send;
 
+    /// Ends a session.
     fn close(&self, session: SessionId) -> impl Future<Output = Result<(), RequestError>> + Send;
 
     /// Proposes a command that needs `version` to be in force.
@@ -127,6 +133,7 @@ struct Attempts<'a, E> {
 }
 
 impl<E: Endpoint> Retrying<E> {
+    /// Creates a session that opens with its first command.
     pub fn new(members: Vec<E>, config: SessionConfig) -> Self {
         Self {
             shared: Arc::new(Shared {
@@ -140,14 +147,17 @@ impl<E: Endpoint> Retrying<E> {
         }
     }
 
+    /// Returns the members through which it sends.
     pub fn members(&self) -> &[E] {
         &self.shared.members
     }
 
+    /// Returns its settings.
     pub fn config(&self) -> &SessionConfig {
         &self.shared.config
     }
 
+    /// Returns the id of the present session.
     pub fn session(&self) -> SessionId {
         self.shared.sessions.last_id()
     }
@@ -505,10 +515,6 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
 
 fn doubled(time: Duration, times: u8) -> Duration {
     time.saturating_mul(2_u32.saturating_pow(times.into()))
-}
-
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

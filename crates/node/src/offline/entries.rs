@@ -19,6 +19,7 @@ use crate::runtime::any_disk::AnyDisk;
 /// Consecutive entries, committed or not.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Run {
+    /// Log index of the first entry.
     pub first: Position,
     /// Epoch in which they were proposed.
     pub epoch: Epoch,
@@ -28,6 +29,7 @@ pub struct Run {
 }
 
 impl Run {
+    /// Returns the log index of the last entry.
     pub fn last(&self) -> Position {
         self.first.plus(self.batch.len()).prev()
     }
@@ -55,10 +57,13 @@ impl VisitBatches for Run {
 
 /// Contents of the files of a log.
 pub struct StoredEntries {
+    /// Place of the directory in the history of its log.
     pub history: StoredHistory,
+    /// Newest snapshot.
     pub snapshot: Option<SnapshotMeta>,
     /// Generation of that snapshot, unless it is the first.
     pub generation: Option<Generation>,
+    /// The entries in its journal, in order.
     pub runs: Vec<Run>,
 }
 

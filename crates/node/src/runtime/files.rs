@@ -75,6 +75,7 @@ pub(crate) fn changed_at(metadata: &fs::Metadata) -> io::Result<Duration> {
     Ok(since.filter(|_| !is_simulated()).unwrap_or_default())
 }
 
+/// Returns `true` if there is a file or a directory at `path`.
 pub fn exists(path: &Path) -> bool {
     match simulated(path) {
         Some((disk, name)) => disk
@@ -84,6 +85,7 @@ pub fn exists(path: &Path) -> bool {
     }
 }
 
+/// Returns `true` if there is a directory at `path`.
 pub fn is_directory(path: &Path) -> bool {
     match simulated(path) {
         Some((disk, name)) => exists(path) && disk.open(name).is_err(),
@@ -112,6 +114,7 @@ pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     }
 }
 
+/// Deletes a file.
 pub fn remove(path: &Path) -> io::Result<()> {
     match simulated(path) {
         Some((disk, name)) => disk.remove(name),
@@ -155,6 +158,7 @@ pub struct Reader {
 }
 
 impl Reader {
+    /// Opens a file for reading.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = match simulated(path) {
             Some((disk, name)) => disk.open(name)?,

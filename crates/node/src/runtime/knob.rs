@@ -15,6 +15,7 @@ pub struct Knob {
 }
 
 impl Knob {
+    /// Creates a limit that has the value `usual`, and that a simulation may lower to `least`.
     pub const fn new(name: &'static str, usual: usize, least: usize) -> Self {
         Self { name, usual, least }
     }
@@ -29,6 +30,7 @@ impl Knob {
         self.usual
     }
 
+    /// Returns the same value as [`Self::get`].
     #[inline]
     pub fn get_u64(self) -> u64 {
         self.get() as u64

@@ -4,10 +4,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, ExitCode, Stdio};
 
-use quorate::{
-    Catalog, Cluster, ClusterConfig, LinkFault, LogSpec, NodeId, TrafficDirection, decode_command,
-    encode_command,
-};
+use quorate::transport::{LinkFault, TrafficDirection};
+use quorate::{Catalog, Cluster, ClusterConfig, LogSpec, NodeId, decode_command, encode_command};
 use serde::{Deserialize, Serialize};
 
 use crate::load::Counter;

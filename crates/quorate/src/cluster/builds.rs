@@ -12,7 +12,7 @@ use std::time::Duration;
 use quorate_engine::CopyStatus;
 use quorate_node::embedded::copy::AnyNode;
 use quorate_node::embedded::files::Format;
-use quorate_node::log::retries::lock;
+use quorate_node::runtime::lock;
 use quorate_node::runtime::tasks::{spawn, spawn_blocking};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;

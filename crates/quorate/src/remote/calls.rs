@@ -10,7 +10,6 @@ use quorate_core::{
 };
 use quorate_node::Node;
 use quorate_node::host::overload::{Arrivals, CallLimit};
-use quorate_node::log::request;
 use quorate_node::log::request::WriteKind;
 use quorate_node::log::retries::NO_ANSWER;
 use quorate_node::runtime::BoxFuture;
@@ -132,9 +131,7 @@ impl<S: StateMachine> Calls<S> {
             }
             Call::Touch => {
                 node.touch().await?;
-                let (answer, answered) = oneshot::channel();
-                node.push(request::Request::Origin { answer })?;
-                let (applied, origin) = answered.await.map_err(|_| RequestError::Stopped)?;
+                let (applied, origin) = node.origin().await?;
                 Ok((applied.get(), encode_command(&origin)))
             }
             Call::Apply { .. } => unreachable!("`call` takes commands"),

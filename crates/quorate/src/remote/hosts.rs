@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use quorate_core::{ClusterId, NodeId};
-use quorate_node::log::retries::lock;
 use quorate_node::runtime::background::{spare_runtime, spawn_steady};
+use quorate_node::runtime::lock;
 use quorate_node::runtime::tasks::boxed;
 use quorate_transport::{Caller, Network};
 use tokio::task::JoinSet;

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use quorate_node::log::retries::lock;
+use quorate_node::runtime::lock;
 use tokio::time::Instant;
 
 /// Limit on requests per second, by the generic cell rate algorithm. A second's worth may come at once.

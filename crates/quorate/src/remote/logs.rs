@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, OnceLock};
 
-use quorate_node::log::retries::lock;
+use quorate_node::runtime::lock;
 use quorate_node::runtime::system::RepeatableMap;
 use tokio::time::Instant;
 

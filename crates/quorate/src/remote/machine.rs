@@ -91,8 +91,8 @@ pub trait ClusterMachine: StateMachine {
         false
     }
 
-    /// Returns the bytes to propose for the command of a client.
-    #[doc(hidden)]
+    /// Returns the bytes to propose for the command of a client, or refuses that command. The host
+    /// that takes the call runs this, so it need not be deterministic. The default takes all.
     fn accept_command(command: Bytes) -> Result<Bytes, RequestError> {
         Ok(command)
     }

@@ -317,7 +317,8 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
     use quorate_core::{ClusterId, NodeId};
-    use quorate_node::log::retries::{PAUSE, lock};
+    use quorate_node::log::retries::PAUSE;
+    use quorate_node::runtime::lock;
     use quorate_transport::Network;
 
     use super::*;

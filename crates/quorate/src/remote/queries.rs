@@ -8,9 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{Position, ReadLevel, ReadOptions, RequestError, StateMachine};
 use quorate_node::Node;
-use quorate_node::log::retries::{NO_ANSWER, lock};
+use quorate_node::log::retries::NO_ANSWER;
 use quorate_node::runtime::background::in_task;
 use quorate_node::runtime::knob::Knob;
+use quorate_node::runtime::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::Instant;
 

@@ -11,9 +11,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{ErrorKind, ReadLevel, RequestError};
 use quorate_node::host::overload::{Admitted, Arrivals, Stage};
-use quorate_node::log::retries::{Access, NO_ANSWER, PAUSE, lock};
+use quorate_node::log::retries::{Access, NO_ANSWER, PAUSE};
 use quorate_node::runtime::background::spawn_steady;
 use quorate_node::runtime::clock::deadline_after;
+use quorate_node::runtime::lock;
 use tokio::time::{Instant, sleep};
 
 use super::calls::Presence;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{Position, ReadLevel};
 use quorate_node::Applied;
-use quorate_node::log::retries::lock;
+use quorate_node::runtime::lock;
 use tokio::time::{Instant, sleep_until};
 
 use super::ClientError;

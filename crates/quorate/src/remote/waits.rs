@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use quorate_core::Position;
-use quorate_node::log::retries::lock;
 use quorate_node::runtime::background::spawn_steady;
+use quorate_node::runtime::lock;
 use tokio::sync::watch;
 
 use super::ClientError;

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use futures_core::Stream;
 use quorate_core::Position;
 use quorate_node::Applied;
-use quorate_node::log::retries::lock;
 use quorate_node::runtime::background::{Background, steady_runtime};
+use quorate_node::runtime::lock;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, sleep_until};
 

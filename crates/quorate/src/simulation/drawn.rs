@@ -70,8 +70,7 @@ impl Simulation {
         self.settle();
     }
 
-    /// Does the same, and does not wait for the cluster to settle.
-    #[doc(hidden)]
+    /// Draws faults as [`Self::random_faults`] does, and does not wait for the cluster to settle.
     pub fn strike_for(&mut self, time: Duration) {
         let until = self.elapsed().saturating_add(time);
         let kinds = self.draw_kinds();

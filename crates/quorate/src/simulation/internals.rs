@@ -7,13 +7,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_journal::MemDisk;
+pub use quorate_node::runtime::simulated::Failure;
 use quorate_node::runtime::simulated::{Process, Record, name, stand_still};
 use quorate_transport::Firewall;
 
 use super::Simulation;
-pub use super::phases::{PHASES, phase_of};
+pub use super::phases::phase_of;
 use super::seeds::EXPECTED_PANIC;
+pub use super::seeds::run_seed;
 use crate::{Cluster, Health};
+
+/// All that [`phase_of`] returns.
+pub const PHASES: [&str; 8] = [
+    "founding",
+    "import",
+    "filling of a restored log",
+    "start of a move",
+    "move",
+    "end of a move",
+    "preparation of a seal",
+    "seal",
+];
 
 /// Returns the disk of the calling process.
 pub fn disk() -> MemDisk {
@@ -96,7 +110,6 @@ pub async fn shut_down_with_snapshots(host: &Cluster) {
     host.shut_down_with_snapshots().await;
 }
 
-#[doc(hidden)]
 impl Simulation {
     /// Loses all packets in one direction, until [`Self::pass_packets`]. None is sent again, so a
     /// connection that has lost a packet stays silent.
@@ -158,6 +171,11 @@ impl Simulation {
     /// Lets drawn faults wipe no disk.
     pub const fn keep_disks(&mut self) {
         self.may_wipe_disks = false;
+    }
+
+    /// Returns a line for each repair of a copy so far.
+    pub fn repairs(&self) -> Vec<String> {
+        self.record.repairs.borrow().clone()
     }
 
     /// Returns the rare states that the run has [reached](reach).

@@ -30,7 +30,7 @@
 
 mod drawn;
 mod faults;
-#[doc(hidden)]
+#[cfg(feature = "simulation-internals")]
 pub mod internals;
 mod machine;
 mod phases;
@@ -47,8 +47,6 @@ use std::time::Duration;
 
 use quorate_core::{NodeId, Rng};
 use quorate_node::runtime::files::remove_directory;
-#[doc(hidden)]
-pub use quorate_node::runtime::simulated::Failure;
 use quorate_node::runtime::simulated::{FIRST_CLIENT, Record, name};
 use quorate_node::runtime::system::random;
 use turmoil::Sim;
@@ -56,8 +54,6 @@ use turmoil::Sim;
 use self::machine::Machine;
 use self::program::Program;
 pub use self::program::{Outcome, SimulatedHost};
-#[doc(hidden)]
-pub use self::seeds::run_seed;
 pub use self::seeds::simulate;
 use crate::{Catalog, ClientConfig, Cluster, ClusterClient, Health, HostState};
 
@@ -241,12 +237,6 @@ impl Simulation {
     /// Draws a number below `bound` from the seed.
     pub fn random(&mut self, bound: u64) -> u64 {
         self.rng.below(bound)
-    }
-
-    /// Returns a line for each repair of a copy so far.
-    #[doc(hidden)]
-    pub fn repairs(&self) -> Vec<String> {
-        self.record.repairs.borrow().clone()
     }
 
     fn check_healths(&self, is_good: impl Fn(&Health) -> bool) -> Result<(), String> {

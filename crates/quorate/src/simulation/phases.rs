@@ -11,18 +11,6 @@ use crate::Catalog;
 /// Longest wait for a phase to begin.
 const AWAITED_FOR: Duration = Duration::from_secs(3);
 
-/// All that [`phase_of`] returns.
-pub const PHASES: [&str; 8] = [
-    "founding",
-    "import",
-    "filling of a restored log",
-    "start of a move",
-    "move",
-    "end of a move",
-    "preparation of a seal",
-    "seal",
-];
-
 /// Returns the phase of the change that a log is in, if it is in one.
 pub fn phase_of(catalog: &Catalog, log: &Log) -> Option<&'static str> {
     let change = log.change.and_then(|number| catalog.changes.get(&number));

@@ -3,9 +3,8 @@
 use std::time::{Duration, Instant};
 
 use quorate::archive::{Archive, Moment, Offline, Restore};
-use quorate::{
-    Cluster, ClusterConfig, LinkFault, LogSpec, NodeId, ReadLevel, TestCluster, TrafficDirection,
-};
+use quorate::transport::{LinkFault, TrafficDirection};
+use quorate::{Cluster, ClusterConfig, LogSpec, NodeId, ReadLevel, TestCluster};
 use quorate_sqlite::{Database, Sqlite, describe_command, params};
 use tokio::task::JoinSet;
 

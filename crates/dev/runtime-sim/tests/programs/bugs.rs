@@ -5,8 +5,8 @@ use std::collections::{BTreeSet, HashSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate::simulation::internals::root;
-use quorate::simulation::{Outcome, SimulatedHost, Simulation, run_seed};
+use quorate::simulation::internals::{root, run_seed};
+use quorate::simulation::{Outcome, SimulatedHost, Simulation};
 use quorate::{ApplyContext, Client, Cluster, LogSpec, Position, Queryable, TypedStateMachine};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;

@@ -28,20 +28,29 @@ const HANG_CHECK: Duration = Duration::from_millis(50);
 /// Time that a job waits for the disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum DiskSpeed {
+    /// A drawn time up to this one.
     UpTo(Duration),
+    /// Always this time.
     Exactly(Duration),
+    /// No job ends.
     Hangs,
 }
 
+/// One run of a simulated host or client, from its start to its end.
 pub struct Process {
+    /// Number of its host or client.
     pub id: u64,
+    /// Boot id of its machine.
     pub boot: u64,
     /// Fingerprint of its program.
     pub program: u64,
+    /// Directory whose files lie on `disk`.
     pub dir: PathBuf,
+    /// Disk of its machine.
     pub disk: MemDisk,
     /// Size of the segments of its shared journal, unless they have the usual one.
     pub segment_bytes: Option<u64>,
+    /// Present speed of that disk.
     pub disk_speed: Cell<DiskSpeed>,
     /// Longest time that each turn of its logs, its keeper and its heartbeats waits.
     pub lateness: Cell<Duration>,
@@ -49,8 +58,11 @@ pub struct Process {
     pub paused: RefCell<Option<Vec<Waker>>>,
     /// Its wall clock at the beginning of the simulation.
     pub epoch: Cell<Duration>,
+    /// Source of its random numbers.
     pub rng: RefCell<Rng>,
+    /// Record of the whole simulation.
     pub record: Rc<Record>,
+    /// Steps of its journals, which take the place of their threads.
     pub journals: RefCell<Vec<JournalSteps>>,
     /// Number of the call of its disk in which it dies.
     pub last_call: Cell<Option<u64>>,
@@ -120,6 +132,7 @@ impl Process {
         }
     }
 
+    /// Returns its wall clock, since 1970.
     pub fn unix_time(&self) -> Duration {
         self.epoch.get() + self.record.look_at_clock()
     }

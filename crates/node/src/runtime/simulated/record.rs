@@ -29,6 +29,7 @@ pub struct Failure {
     pub summary: String,
 }
 
+/// Events, counters and settings of one simulation, which all its processes share.
 #[derive(Default)]
 pub struct Record {
     now: Cell<Duration>,
@@ -41,9 +42,11 @@ pub struct Record {
     failure: RefCell<Option<String>>,
     /// Number of the turns of all logs, and of the messages between their members.
     pub turns: Cell<u64>,
+    /// Number of the messages between members so far.
     pub messages: Cell<u64>,
     /// `true` if segments and snapshots have the sizes that users get. Small ones reach more cases.
     pub has_usual_sizes: Cell<bool>,
+    /// Reason for each repair so far.
     pub repairs: RefCell<Vec<String>>,
     pub(super) replies: RefCell<Replies>,
     pub(super) states: RefCell<States>,
@@ -66,6 +69,7 @@ impl Record {
         this
     }
 
+    /// Returns the record of the simulation to which the calling task belongs.
     pub fn current() -> Option<Rc<Self>> {
         CURRENT
             .try_with(|current| current.borrow().upgrade())
@@ -79,6 +83,7 @@ impl Record {
         }
     }
 
+    /// Returns the virtual time since the beginning.
     pub fn now(&self) -> Duration {
         self.now.get()
     }
@@ -102,6 +107,7 @@ impl Record {
         }
     }
 
+    /// Returns `true` once a check has failed.
     pub fn has_failed(&self) -> bool {
         self.failure.borrow().is_some()
     }

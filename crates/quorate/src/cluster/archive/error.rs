@@ -109,21 +109,18 @@ impl From<ClientError> for ArchiveError {
     }
 }
 
-#[doc(hidden)]
 impl From<RequestError> for ArchiveError {
     fn from(error: RequestError) -> Self {
         ClientError::from(error).into()
     }
 }
 
-#[doc(hidden)]
 impl From<StartError> for ArchiveError {
     fn from(error: StartError) -> Self {
         Self::Cluster(error.into())
     }
 }
 
-#[doc(hidden)]
 impl From<JoinError> for ArchiveError {
     fn from(error: JoinError) -> Self {
         Self::State(format!("the state machine has failed: {error}"))

@@ -15,7 +15,6 @@ use quorate_engine::ArchiveStatus;
 use quorate_node::Node;
 use quorate_node::log::feed_page::FeedPage;
 use quorate_node::log::observer::{Files, Observed};
-use quorate_node::log::request::Request;
 use quorate_node::runtime::knob::Knob;
 use quorate_node::runtime::lock;
 use quorate_placement::CopyId;
@@ -170,18 +169,16 @@ impl Lead {
         });
         let lead = Arc::downgrade(&this);
         // If the queue is full, this lead ends at once, and another one begins.
-        let _ = this
-            .node
-            .push(Request::Observe(Box::new(move |replica, files| {
-                let _alive = &until_dropped;
-                let Some(lead) = lead.upgrade().filter(|_| leads(replica, epoch)) else {
-                    return false;
-                };
-                if id != CopyId::CATALOG {
-                    lead.record(replica, files);
-                }
-                true
-            })));
+        let _ = this.node.observe(Box::new(move |replica, files| {
+            let _alive = &until_dropped;
+            let Some(lead) = lead.upgrade().filter(|_| leads(replica, epoch)) else {
+                return false;
+            };
+            if id != CopyId::CATALOG {
+                lead.record(replica, files);
+            }
+            true
+        }));
         this
     }
 
@@ -269,14 +266,13 @@ impl Lead {
         let mut answer = Some(answer);
         let epoch = self.epoch;
         let alive = self.alive.clone();
-        self.node
-            .push(Request::Observe(Box::new(move |replica, files| {
-                let is_alive = alive.has_changed().is_ok() && leads(replica, epoch);
-                if let Some(answer) = answer.take().filter(|_| is_alive) {
-                    let _ = answer.send(question(replica, files));
-                }
-                false
-            })))?;
+        self.node.observe(Box::new(move |replica, files| {
+            let is_alive = alive.has_changed().is_ok() && leads(replica, epoch);
+            if let Some(answer) = answer.take().filter(|_| is_alive) {
+                let _ = answer.send(question(replica, files));
+            }
+            false
+        }))?;
         let unreadable = || ArchiveError::State("the leader cannot read its log at present".into());
         answered.await.ok().flatten().ok_or_else(unreadable)
     }
