@@ -41,6 +41,7 @@ const TOOLS: Names = &[
     "quorate-runtime-sim",
     "quorate-s3-test",
     "quorate-shard-sim",
+    "quorate-stored-data",
     "quorate-switch",
     "quorate-test-kit",
     "quorate-tutorial",
@@ -105,6 +106,7 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         // They use only what any other program has.
         "quorate-sqlite" | "quorate-s3-test" => (&["quorate"], &[]),
         "quorate-console" => (&["quorate"], &["quorate-sqlite"]),
+        "quorate-stored-data" => (&["quorate", "quorate-console", "quorate-sqlite"], &[]),
         "quorate-tutorial" | "quorate-jobs" => (&["quorate", "quorate-console"], &[]),
         "quorate-fixtures" => (&[], NODE_ON_RAFT),
         // Its operator reads the hidden next steps, and its tests also start single nodes.

@@ -25,6 +25,7 @@ pub(super) fn all(seed: u32) -> Result<Vec<Step>> {
         vec![Step::new("open-failures", Function(failures::check_none), "").tier(Release)];
     steps.extend(code(seed));
     steps.extend(processes()?);
+    steps.extend(stored_data());
     steps.extend(demos());
     steps.extend(pages()?);
     let simulations = simulated_tests().into_iter().chain(seeds::steps(seed));
@@ -113,6 +114,18 @@ fn processes() -> Result<Vec<Step>> {
             .needs(&[needs::SEAWEED, needs::NAMESPACES])
             .tier(Release),
     ])
+}
+
+/// The directories, archives and backups that earlier releases of the library have stored.
+fn stored_data() -> [Step; 2] {
+    const BUILD: &str = "stored-data-program";
+    // With an example, the library has the features of the tests, so it is built already.
+    const LINE: &str = "build --workspace --example embed --bin quorate-stored-data";
+    let steps = [
+        Step::new(BUILD, Cargo, LINE),
+        Step::new("stored-data", Built("quorate-stored-data"), "").after(BUILD),
+    ];
+    steps.map(|step| step.needs(&[needs::NAMESPACES]).tier(All))
 }
 
 /// The demos whose hosts are programs on the library.
