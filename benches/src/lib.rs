@@ -13,7 +13,6 @@
 
 pub mod cluster;
 pub mod cores;
-mod deprecated;
 pub mod journal;
 pub mod pair;
 pub mod rounds;
@@ -22,8 +21,6 @@ pub mod workloads;
 pub use quorate_load::{comparison, pauses, raw};
 
 // Only benchmarks use these, but a dev-dependency cannot be optional.
-#[cfg(feature = "kv")]
-use quorate_kv as _;
 #[cfg(feature = "sqlite")]
 use quorate_sqlite as _;
 #[cfg(feature = "archive")]

@@ -4,9 +4,6 @@ use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
 
-#[allow(deprecated, reason = "older programs use them")]
-pub use {crate::deprecated::alternate, quorate_load::Rate};
-
 /// Returns the processor time that this thread has used. It does not depend on other load on the host.
 pub fn thread_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);

@@ -25,7 +25,7 @@ impl Build {
         };
         // Load generators share the processors with the servers that they measure.
         let (features, measures) = match words[0].to_str() {
-            Some("compare" | "overload") => ("quorate-kv/default,quorate-lab/compare", true),
+            Some("compare") => ("quorate-kv/default,quorate-lab/compare", true),
             Some("soak") => ("quorate-kv/server,quorate-lab/soak", false),
             // A first run should start soon, and needs no scripts or certificates.
             Some("demo") => ("quorate-kv/server", false),
@@ -105,7 +105,7 @@ fn figures_come_from_optimised_builds_and_help_from_the_quickest() {
         ("cluster kill 1", "quick", false),
         ("compare --quick", "release", true),
         ("compare --server x", "release", false),
-        ("overload --help", "quick", false),
+        ("compare --help", "quick", false),
     ] {
         let words: Vec<_> = line.split(' ').map(OsString::from).collect();
         let build = Build::of(&words);

@@ -33,9 +33,8 @@ Commands:
   demo        Starts a cluster of real processes, puts it under load, strikes it with faults, and checks that it kept its promises
   compare     Puts servers under the same seeded load, one after the other and again, strikes them with the same faults, and writes one page about it
   soak        Keeps a cluster of real processes under load while members are wiped, added, removed and made leaders
-  overload    Asks three times as much of a cluster of real processes as it can do, and shows how it fares before, meanwhile and after
   cluster     Starts and stops a cluster that stays up, and does to its members what can happen to them
-  upgrade     Updates a cluster under load from each earlier version to this one, member by member, and back
+  upgrade     Updates a cluster under load from the last release to this version, member by member, and back
   ci          Run the checks that each change needs, or those of a further tier: `cargo xtask ci --help`
   long-tests  Run the long tests, most of them on real processes; a word selects them by name or file
   cross       Check that the workspace compiles for macOS, Windows, WebAssembly and bare metal
@@ -44,7 +43,6 @@ Commands:
   loom        Run loom's exhaustive checks of quorate-handoff
   counts      Count the work of a commit and of many logs, and fail if it has grown
   figures     Measure the figures of the manual, and write their tables; takes over an hour
-  semver      Check that the libraries still offer all that the last release did
   sim         Run replicated logs in the simulator, seed by seed, or one seed again: `cargo xtask sim --help`
   explore     Walk through every order in which few things can happen: `cargo xtask explore --help`
   networks    Compare all policies on simulated networks: narrow, far, lossy, partitioned
@@ -95,7 +93,7 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
             true
         }
         // They read the memory and the processor time of servers from `/proc`.
-        "soak" | "compare" | "overload" | "figures" if !cfg!(target_os = "linux") => {
+        "soak" | "compare" | "figures" if !cfg!(target_os = "linux") => {
             anyhow::bail!("`{verb}` runs only on Linux")
         }
         "demo" | "cluster" | "ci" | "cross" | "wine" | "tidy" | "upgrade" | "long-tests"
@@ -107,7 +105,7 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
         "demo" if arguments == ["--switch"] => run::run(&format!("{LIBRARY_DEMO} switch"))?,
         "demo" if arguments == ["--undo"] => run::run(UNDO_DEMO)?,
         #[cfg(unix)]
-        "demo" | "cluster" | "soak" | "compare" | "overload" => lab::go_on(words).map(|()| true)?,
+        "demo" | "cluster" | "soak" | "compare" => lab::go_on(words).map(|()| true)?,
         "sim" => run::sim(arguments)?,
         "explore" => run::example(&verb, arguments)?,
         "networks" | "advise" => {
@@ -132,7 +130,7 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
                 .collect();
             return ci::run(&words.iter().map(AsRef::as_ref).collect::<Vec<_>>());
         }
-        "cross" | "wine" | "tidy" | "loom" | "upgrade" | "counts" | "semver" | "figures"
+        "cross" | "wine" | "tidy" | "loom" | "upgrade" | "counts" | "figures"
             if !arguments.is_empty() =>
         {
             return Ok(explain(&verb, &arguments[0].to_string_lossy()));
@@ -140,9 +138,8 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
         "cross" => run::script("cross", &[])?,
         "tidy" => run::run("run --quiet --package xtask --example tidy")?,
         "loom" => run::loom()?,
-        "upgrade" => run::run(&run::upgrade_line("are_updated_from"))?,
+        "upgrade" => run::run(run::UPGRADE)?,
         "counts" => run::run(COUNTS)?,
-        "semver" => run::semver()?,
         #[cfg(unix)]
         "figures" => figures::run().map(|()| true)?,
         _ => return Ok(refuse_verb(&verb)),

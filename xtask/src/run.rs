@@ -8,6 +8,11 @@ use anyhow::{Context, Result};
 use crate::workspace::{cargo, command, root};
 use crate::{checked, process};
 
+/// Cargo's command line for the tests of an upgrade. With the whole workspace, they share the build
+/// of `cargo test`.
+pub(crate) const UPGRADE: &str = "test --workspace --test upgrade --test operations \
+    from_the_last_release -- --ignored --nocapture";
+
 /// Runs an example of the simulator's crate, in the checked build. Returns `true` if it succeeded.
 pub(crate) fn example(name: &str, arguments: &[OsString]) -> Result<bool> {
     simulator(["--example", name], &format!("examples/{name}"), arguments)
@@ -40,12 +45,6 @@ fn simulator(target: [&str; 2], path: &str, arguments: &[OsString]) -> Result<bo
     program.current_dir(root()).args(arguments);
     let status = process::run(program).with_context(|| format!("cannot start {path}"))?;
     Ok(status.success())
-}
-
-/// Returns cargo's command line for the tests of upgrades that have `filter` in their names.
-pub(crate) fn upgrade_line(filter: &str) -> String {
-    // With the whole workspace, they share the build of `cargo test`.
-    format!("test --workspace --test upgrade --test operations {filter} -- --ignored --nocapture")
 }
 
 /// Runs a command of `quorate-netsim`, with these flags for cargo. Returns `true` if it succeeded.
@@ -84,20 +83,6 @@ pub(crate) fn loom() -> Result<bool> {
         .args(["--target-dir", "target/loom"])
         .args(["--test", "loom_*"])
         .env("RUSTFLAGS", "--cfg loom");
-    succeeds(command)
-}
-
-/// Compares the published crates with those of the last release. Returns `true` if nothing is missing.
-pub(crate) fn semver() -> Result<bool> {
-    const LAST_RELEASE: &str = "4ca77fbd";
-    const NEW_CRATES: [&str; 1] = ["quorate-console"];
-    let mut command = cargo();
-    command
-        .args(["semver-checks", "--workspace", "--release-type", "minor"])
-        .args(["--baseline-rev", LAST_RELEASE])
-        .args(NEW_CRATES.map(|name| format!("--exclude={name}")))
-        // Otherwise the dependencies are built twice for each crate.
-        .env("CARGO_BUILD_BUILD_DIR", root().join("target/semver-build"));
     succeeds(command)
 }
 

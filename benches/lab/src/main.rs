@@ -46,8 +46,6 @@ enum Verb {
     Compare(Box<commands::compare::Args>),
     #[cfg(feature = "soak")]
     Soak(commands::soak::Args),
-    #[cfg(all(feature = "compare", target_os = "linux"))]
-    Overload(commands::overload::Args),
     #[command(subcommand)]
     Cluster(commands::cluster::Verb),
 }
@@ -85,8 +83,6 @@ async fn run(verb: &Verb, console: Console) -> Result<ExitCode> {
         Verb::Compare(args) => commands::compare::run(args, console).await?,
         #[cfg(feature = "soak")]
         Verb::Soak(args) => commands::soak::run(args, console).await?,
-        #[cfg(all(feature = "compare", target_os = "linux"))]
-        Verb::Overload(args) => commands::overload::run(args, console).await?,
         Verb::Cluster(verb) => commands::cluster::run(verb).await.map(|()| true)?,
     };
     Ok(if holds {

@@ -22,7 +22,6 @@ mod load_client;
 #[doc(hidden)]
 pub mod manual;
 mod measured;
-mod middle;
 mod open;
 #[cfg_attr(not(target_os = "linux"), path = "coarse_pacer.rs")]
 mod pacer;
@@ -43,8 +42,6 @@ pub use self::answer::Answer;
 pub use self::closed::{Closed, closed};
 pub use self::connection::Connection;
 pub use self::measured::{Latency, Measured, Tally};
-#[allow(deprecated, reason = "older programs use them")]
-pub use self::middle::{Middle, Rate};
 pub use self::open::{End, Ending, Open, Opened, RatePhase, open};
 pub use self::resp::{Resp, RespSession, Shared};
 pub use self::target::{RequestOutcome, Session, Target};

@@ -59,13 +59,6 @@ impl Table {
         &self.rows
     }
 
-    /// Returns the table with its rows as columns.
-    pub fn transposed(mut self) -> Self {
-        let column = |at: usize| self.rows.iter().map(|row| row[at].clone()).collect();
-        self.rows = (0..self.rows[0].len()).map(column).collect();
-        self
-    }
-
     /// Returns the table in CSV, as RFC 4180 describes it.
     pub fn csv(&self) -> String {
         let quoted = |cell: &String| {

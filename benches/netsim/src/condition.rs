@@ -160,12 +160,6 @@ impl Condition {
     /// # Errors
     /// A text that lists the names.
     pub fn named(name: &str) -> Result<Self, String> {
-        // Scripts may still use this former name.
-        let name = if name == "far-lossy" {
-            "lost-messages"
-        } else {
-            name
-        };
         let all = Self::all();
         let names: Vec<_> = all.iter().map(|one| one.name).collect();
         let found = all.into_iter().find(|one| one.name == name);

@@ -236,11 +236,6 @@ fn lost_packets_slow_down_raft_and_paxos_alike() {
 }
 
 #[test]
-fn former_name_of_lost_messages_still_works() {
-    assert_eq!(named("far-lossy").name, "lost-messages");
-}
-
-#[test]
 fn backup_is_promoted_after_a_majority_has_missed_the_primary_for_five_seconds() {
     for name in ["far-follower", "cut-off"] {
         let outage = figures("primary-backup", &named(name)).outage;

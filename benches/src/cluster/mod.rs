@@ -1,7 +1,6 @@
 //! Closed-loop clients of a cluster in one process.
 
 mod apart;
-mod logs;
 mod nodes;
 mod tally;
 
@@ -16,7 +15,6 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
 pub use self::apart::Apart;
-pub use self::logs::Logs;
 pub use self::nodes::{Links, Nodes};
 pub use self::tally::Tally;
 

@@ -20,7 +20,7 @@ use tokio::time::sleep;
 use super::{Service, Tally};
 use crate::cores::Contender;
 
-pub(super) const CLUSTER: ClusterId = ClusterId(7);
+const CLUSTER: ClusterId = ClusterId(7);
 
 /// Connection between members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

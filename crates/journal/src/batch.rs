@@ -24,10 +24,6 @@ pub struct JournalRecord {
     pub bodies: SmallVec<[Bytes; 2]>,
 }
 
-/// Former name of [`JournalRecord`].
-#[deprecated(note = "renamed to `JournalRecord`")]
-pub type Entry = JournalRecord;
-
 impl JournalRecord {
     /// Returns the size of the payload.
     pub fn bytes(&self) -> u64 {

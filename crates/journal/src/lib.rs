@@ -75,15 +75,6 @@ mod system;
 mod thread;
 mod watermark;
 
-#[allow(deprecated, reason = "former names")]
-pub use self::{
-    batch::Entry, peer_disks::PeerBook, slow_disk::Slowness, snapshot::Incoming, survey::Cut,
-};
-#[doc(no_inline)]
-pub use self::{
-    inspect::SegmentItem as Stretch, mem::DiskFault as Fault, peer_disks::PeerDiskCheck as Meeting,
-    segments::SpareSegment as Room, thread::JournalEvent as Event,
-};
 pub use batch::JournalRecord;
 pub use compaction::NeededRecords;
 pub use config::{Identity, JournalConfig, SMALL_RECORD_BYTES};

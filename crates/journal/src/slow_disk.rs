@@ -14,10 +14,6 @@ use crate::{Disk, DiskFile};
 #[derive(Clone, Debug, Default)]
 pub struct SyncDelay(Arc<AtomicU64>);
 
-/// Former name of [`SyncDelay`].
-#[deprecated(note = "renamed to `SyncDelay`")]
-pub type Slowness = SyncDelay;
-
 impl SyncDelay {
     /// Sets the delay for all syncs that begin from now on.
     pub fn set(&self, delay: Duration) {

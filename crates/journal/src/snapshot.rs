@@ -28,8 +28,6 @@ use index::{Index, Kept};
 use quorate_core::snapshot_format::joined_head;
 use quorate_core::{ClusterId, Epoch, Position, SnapshotMeta};
 use write::Continued;
-#[allow(deprecated, reason = "former name")]
-pub use write::Incoming;
 pub use write::{SnapshotReceiver, SnapshotWriter};
 
 use crate::Disk;

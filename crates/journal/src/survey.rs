@@ -28,10 +28,6 @@ pub struct DiscardedTail {
     pub records: u64,
 }
 
-/// Former name of [`DiscardedTail`].
-#[deprecated(note = "renamed to `DiscardedTail`")]
-pub type Cut = DiscardedTail;
-
 /// Segment of the log.
 #[derive(Clone, Debug)]
 pub(crate) struct Segment {

@@ -332,16 +332,6 @@ impl JournalThread {
         durable
     }
 
-    /// Former name of [`JournalThread::try_commit_inline`].
-    #[deprecated(note = "renamed to `try_commit_inline`")]
-    pub fn commit_here(
-        &self,
-        entries: &mut Vec<JournalRecord>,
-        patience: Duration,
-    ) -> Option<Mark> {
-        self.try_commit_inline(entries, patience)
-    }
-
     /// Removes the segments that hold only records below `below`, once the queued records are durable.
     pub fn reclaim(&self, below: Mark) {
         self.shared

@@ -66,14 +66,6 @@ pub struct LinkLimits {
     pub probe_after: Duration,
 }
 
-/// Former name of [`LinkedConfig`].
-#[deprecated(note = "renamed to `LinkedConfig`")]
-pub type LinkConfig<C> = LinkedConfig<C>;
-
-/// Former name of [`LinkLimits`].
-#[deprecated(note = "renamed to `LinkLimits`")]
-pub type Budget = LinkLimits;
-
 impl Default for LinkLimits {
     fn default() -> Self {
         Self {

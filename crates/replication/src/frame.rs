@@ -145,18 +145,6 @@ pub struct Page {
     pub gone: Option<SnapshotMeta>,
 }
 
-/// Former name of [`FrameHeader`].
-#[deprecated(note = "renamed to `FrameHeader`")]
-pub type Head = FrameHeader;
-
-/// Former name of [`MissingBody`].
-#[deprecated(note = "renamed to `MissingBody`")]
-pub type Void = MissingBody;
-
-/// Former name of [`BodyRequest`].
-#[deprecated(note = "renamed to `BodyRequest`")]
-pub type Want = BodyRequest;
-
 /// Fixed size that each message counts besides its bodies, in bytes. It limits empty commands as well.
 pub(crate) const CHARGE: u64 = 64;
 

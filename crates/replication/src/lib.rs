@@ -95,11 +95,6 @@ mod sender;
 mod sending;
 mod strip;
 
-#[allow(deprecated, reason = "former names")]
-pub use self::{
-    config::{Budget, LinkConfig},
-    frame::{Head, Void, Want},
-};
 pub use config::{LinkLimits, LinkedConfig};
 pub use frame::{Body, BodyRequest, Frame, FrameHeader, MissingBody, Page, Pull};
 pub use learner::{LearnedRecord, Learner, LearnerConfig};

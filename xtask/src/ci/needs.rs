@@ -17,7 +17,8 @@ pub(crate) const RUSTC: Need = Need::new("rustc", "rustc --version");
 pub(crate) const RUSTFMT: Need = Need::new("rustfmt", "cargo fmt --version");
 pub(crate) const CLIPPY: Need = Need::new("clippy", "cargo clippy --version");
 pub(crate) const COMMIT: Need = Need::new("git and a clone", "git rev-parse HEAD");
-pub(crate) const RELEASES: Need = Need::new("a clone with its history", "git cat-file -e 3f5634f");
+pub(crate) const LAST_RELEASE: Need =
+    Need::new("a clone with its history", "git cat-file -e a0a60e87");
 pub(crate) const PROC: Need = Need::new("Linux", "ls /proc/self/stat");
 pub(crate) const PATCH: Need = Need::new("patch", "patch --version");
 pub(crate) const PS: Need = Need::new("ps", "ps -A");
@@ -34,7 +35,6 @@ pub(crate) const SEAWEED: Need = Need::new("weed, of SeaweedFS", "weed help");
 pub(crate) const NAMESPACES: Need = Need::new("unshare and ip", "unshare -rn ip link set lo up");
 pub(crate) const VALGRIND: Need = Need::new("valgrind", "valgrind --version");
 pub(crate) const GUNGRAUN: Need = Need::new("gungraun-runner", "gungraun-runner --version");
-pub(crate) const SEMVER: Need = Need::new("cargo-semver-checks", "cargo semver-checks --version");
 pub(crate) const TARGETS: Need = Need::new(
     "Rust's targets for other systems (docs/internals/testing.md)",
     "xtask/cross.sh --probe",

@@ -48,7 +48,7 @@ fn code(seed: u32) -> Vec<Step> {
     const DOCS: &str = "doc --workspace --no-deps --lib --bin xtask --bin *-lab --example counter";
     // `--all-targets` would leave out the benchmarks that run only by name.
     const CLIPPY: &str = "clippy --workspace --lib --bins --tests --examples --bench * \
-        -F quorate-benches/archive,quorate-benches/sqlite,quorate-benches/kv,quorate-benches/counts,quorate-netsim/program --";
+        -F quorate-benches/archive,quorate-benches/sqlite,quorate-benches/counts,quorate-netsim/program --";
     // Each version of Rust has lints of its own. A user with another one only sees them.
     let linted = needs::CLIPPY
         .probe()
@@ -92,9 +92,6 @@ fn processes() -> Result<Vec<Step>> {
         |name, program, line| Step::new(name, program, line).arg(&server).after(PROGRAMS);
     let lab = Built("quorate-lab");
     let clients = Script("crates/kv/tests/clients/run.sh");
-    let upgrade = |name, filter| {
-        Step::new(name, Cargo, &crate::run::upgrade_line(filter)).needs(&[needs::RELEASES])
-    };
     Ok(vec![
         with_server("demo", lab, DEMO),
         with_server("redis-clients", clients, "--all")
@@ -104,8 +101,9 @@ fn processes() -> Result<Vec<Step>> {
         with_server("soak", lab, "soak --minutes 1 --server")
             .needs(&[needs::PROC])
             .tier(All),
-        upgrade("upgrade", "from_the_last_release").tier(All),
-        upgrade("upgrade-older", "from_older_releases").tier(Release),
+        Step::new("upgrade", Cargo, crate::run::UPGRADE)
+            .needs(&[needs::LAST_RELEASE])
+            .tier(All),
         with_server("deployment", Script("deploy/check.sh"), "")
             .needs(DEPLOYMENT)
             .tier(Release),
@@ -216,7 +214,6 @@ fn serial() -> Vec<Step> {
             .needs(&[needs::TARGETS])
             .env("CARGO_BUILD_JOBS", "1"),
         Step::new("loom", Xtask, "loom"),
-        Step::new("semver", Xtask, "semver").needs(&[needs::SEMVER, needs::RELEASES]),
         Step::new("traces", Function(compare_traces), ""),
         Step::new(EXPLORER, CheckedCargo("build"), "--example explore"),
         explore("three-bids", BIDS),

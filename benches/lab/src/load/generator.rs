@@ -45,8 +45,6 @@ pub(crate) struct Generator {
     pub(crate) beside: u16,
     /// `true` if etcd may read its own state. For Quorate, the policy of the members says that.
     pub(crate) local_reads: bool,
-    #[cfg(target_os = "linux")]
-    pub(crate) cores: Option<super::cores::Cores>,
 }
 
 /// A load that has started.
@@ -78,8 +76,6 @@ impl Generator {
             insist: Duration::from_secs(2),
             beside: 0,
             local_reads: false,
-            #[cfg(target_os = "linux")]
-            cores: None,
         }
     }
 
@@ -118,10 +114,6 @@ impl Generator {
     }
 
     fn prepare_thread(&self) {
-        #[cfg(target_os = "linux")]
-        if let Some(cores) = self.cores {
-            cores.run_load();
-        }
         // Each client may need a file. If the limit stays too low, connecting reports it.
         let mut limit = getrlimit(Resource::Nofile);
         limit.current = limit.maximum;

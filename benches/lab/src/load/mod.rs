@@ -2,8 +2,6 @@
 //! `generator` sends a seeded workload, for figures.
 
 pub(crate) mod client;
-#[cfg(all(feature = "compare", target_os = "linux"))]
-pub(crate) mod cores;
 #[cfg(feature = "compare")]
 pub(crate) mod generator;
 pub(crate) mod redirections;

@@ -9,7 +9,6 @@ use quorate_load::table::Table;
 
 use super::chart::{self, Chart, STYLE};
 use super::console::{Console, Tone};
-use crate::check::{self, Check};
 use crate::workspace::{self, Origin};
 
 /// Columns in which anything but zero is a failure.
@@ -84,26 +83,10 @@ impl Page {
         self.add(table.to_string(), markup);
     }
 
-    pub(crate) fn checks(&mut self, checks: &[Check]) {
-        let markup = html! {
-            ul { @for check in checks {
-                li class=(if check.holds { "good" } else { "bad" }) {
-                    (check.claim) @for detail in &check.details { "; " (detail) }
-                }
-            } }
-        };
-        self.add(check::describe(checks, self.console), markup);
-    }
-
     /// Adds charts, one below the other.
     pub(crate) fn figure(&mut self, charts: &[Chart], caption: &str) {
         let markup = html! { figure { (chart::draw(charts, false)) figcaption { (caption) } } };
         self.body.push(markup);
-    }
-
-    /// Adds charts, and the `text` that stands for them on the terminal.
-    pub(crate) fn plot(&mut self, text: String, charts: &[Chart]) {
-        self.add(text, html! { figure { (chart::draw(charts, false)) } });
     }
 
     /// Adds small charts, side by side.

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use quorate_load::recovery::{SLOT, Slot};
+use quorate_load::recovery::Slot;
 use quorate_load::table::digits;
 use quorate_load::timeline::Timeline;
 
@@ -41,23 +41,6 @@ impl Plot {
             p99_us: column.latency_us(0.99),
         });
         let columns = columns.collect();
-        Self {
-            console,
-            each,
-            columns,
-        }
-    }
-
-    /// Returns the plot of an open loop. A column shows the worst latency of its slots.
-    pub(crate) fn of_slots(slots: &[Slot], console: Console) -> Self {
-        let chunk = slots.len().div_ceil(columns_most(console)).max(1);
-        let columns = slots.chunks(chunk).map(|slots| Slot {
-            served: slots.iter().map(|slot| slot.served).sum(),
-            failed: slots.iter().map(|slot| slot.failed).sum(),
-            p50_us: slots.iter().filter_map(|slot| slot.p50_us).max(),
-            p99_us: slots.iter().filter_map(|slot| slot.p99_us).max(),
-        });
-        let (each, columns) = (SLOT * chunk as u32, columns.collect());
         Self {
             console,
             each,

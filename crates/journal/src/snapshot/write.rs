@@ -349,10 +349,6 @@ pub struct SnapshotReceiver<D: Disk> {
     meta: SnapshotMeta,
 }
 
-/// Former name of [`SnapshotReceiver`].
-#[deprecated(note = "renamed to `SnapshotReceiver`")]
-pub type Incoming<D> = SnapshotReceiver<D>;
-
 impl<D: Disk> SnapshotReceiver<D> {
     /// Starts to receive `meta`, or continues after an earlier run.
     pub(super) fn begin(

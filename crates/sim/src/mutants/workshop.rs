@@ -75,15 +75,6 @@ impl Workshop {
         self.patch(mutant, &["--dry-run"])
     }
 
-    /// Builds the simulator of a log.
-    ///
-    /// # Errors
-    /// If the code does not build.
-    #[deprecated(note = "`judge` needs no preparation")]
-    pub fn keep_original(&self, log: &str) -> io::Result<()> {
-        self.build(log)?.map(drop).map_err(io::Error::other)
-    }
-
     /// Renews the copy, and puts these mutants behind the switch. Leaves out those that do not apply, or that change more than
     /// bodies of functions: [`judge`](Self::judge) needs builds of their own for them.
     pub fn insert(&self, mutants: &[&Mutant]) -> io::Result<()> {
