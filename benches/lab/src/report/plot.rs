@@ -48,6 +48,27 @@ impl Plot {
         }
     }
 
+    /// Returns the plot of given slots. A column shows the worst latency of its slots.
+    #[cfg(test)]
+    pub(crate) fn of_slots(slots: &[Slot], console: Console) -> Self {
+        let chunk = slots.len().div_ceil(columns_most(console)).max(1);
+        let columns = slots.chunks(chunk).map(|slots| Slot {
+            served: slots.iter().map(|slot| slot.served).sum(),
+            failed: slots.iter().map(|slot| slot.failed).sum(),
+            p50_us: slots.iter().filter_map(|slot| slot.p50_us).max(),
+            p99_us: slots.iter().filter_map(|slot| slot.p99_us).max(),
+        });
+        let (each, columns) = (
+            quorate_load::recovery::SLOT * chunk as u32,
+            columns.collect(),
+        );
+        Self {
+            console,
+            each,
+            columns,
+        }
+    }
+
     /// Returns the column of a time.
     pub(crate) fn column(&self, time: Duration) -> usize {
         ((time.as_nanos() / self.each.as_nanos()) as usize).min(self.columns.len() - 1)
