@@ -11,8 +11,6 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use rustix::fs::{FlockOperation, flock};
-
 /// Bytes that are freed in one step.
 const STEP_BYTES: u64 = 4 << 20;
 /// Pause between two steps, in which other files can be synced.
@@ -26,7 +24,7 @@ const HELD_PAUSE: Duration = Duration::from_millis(50);
 /// [`io::ErrorKind::NotFound`] if `path` was removed since it was opened.
 pub(crate) fn hold(file: File, path: &Path) -> io::Result<File> {
     // This fails for a removed file, or on a file system without locks, where no file is shortened.
-    let _ = flock(&file, FlockOperation::NonBlockingLockShared);
+    let _ = file.try_lock_shared();
     fs::metadata(path)?;
     Ok(file)
 }
@@ -56,7 +54,7 @@ fn shorten(file: &File) -> io::Result<()> {
     if metadata.nlink() > 0 {
         return Ok(());
     }
-    flock(file, FlockOperation::NonBlockingLockExclusive)?;
+    file.try_lock()?;
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let mut left = metadata.len();
     while left > 0 {

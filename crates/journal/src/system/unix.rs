@@ -1,11 +1,10 @@
 //! Calls that Linux and macOS share.
 
-use std::fs::{DirBuilder, File, OpenOptions};
+use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
-use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
 #[derive(Debug)]
@@ -15,16 +14,16 @@ impl Drop for LockedFile {
     /// Closing is not enough: a process that another thread is starting has a copy of each
     /// descriptor for a moment, and the copy would hold the lock.
     fn drop(&mut self) {
-        let _ = flock(&self.0, FlockOperation::Unlock);
+        let _ = self.0.unlock();
     }
 }
 
 pub(crate) fn lock(path: &Path, options: &mut OpenOptions) -> io::Result<Option<LockedFile>> {
     let file = options.open(path)?;
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+    match file.try_lock() {
         Ok(()) => Ok(Some(LockedFile(file))),
-        Err(Errno::WOULDBLOCK) => Ok(None),
-        Err(error) => Err(error.into()),
+        Err(TryLockError::WouldBlock) => Ok(None),
+        Err(TryLockError::Error(error)) => Err(error),
     }
 }
 
@@ -62,5 +61,21 @@ fn a_copy_of_the_descriptor_does_not_keep_the_lock() -> io::Result<()> {
     assert!(try_lock()?.is_none());
     drop(locked);
     assert!(try_lock()?.is_some());
+    Ok(())
+}
+
+/// Release 0.1.5 calls `flock`, and the standard library does not promise which lock it takes.
+#[test]
+fn the_lock_and_flock_exclude_each_other() -> io::Result<()> {
+    use rustix::fs::{FlockOperation, flock};
+
+    let file = tempfile::NamedTempFile::new()?;
+    let try_lock = || lock(file.path(), OpenOptions::new().write(true));
+    let try_flock = || flock(file.as_file(), FlockOperation::NonBlockingLockExclusive);
+    let locked = try_lock()?.expect("nobody has the lock");
+    assert_eq!(try_flock(), Err(Errno::WOULDBLOCK));
+    drop(locked);
+    try_flock()?;
+    assert!(try_lock()?.is_none());
     Ok(())
 }
