@@ -181,22 +181,20 @@ impl Read for Reader {
 fn open_alone(path: &Path) -> io::Result<File> {
     use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 
-    use rustix::fs::{FlockOperation, flock};
-
     let mut options = File::options();
     options.write(true).create(true).mode(0o600);
-    // In a simulation, the other writer needs this thread.
-    let operation = if is_simulated() {
-        FlockOperation::NonBlockingLockExclusive
-    } else {
-        FlockOperation::LockExclusive
-    };
     loop {
         let file = options.open(path)?;
-        match flock(&file, operation) {
+        // In a simulation, the other writer needs this thread.
+        let locked = if is_simulated() {
+            file.try_lock().map_err(io::Error::from)
+        } else {
+            file.lock()
+        };
+        match locked {
             Ok(()) => {}
-            Err(rustix::io::Errno::INTR) => continue,
-            Err(error @ rustix::io::Errno::AGAIN) => return Err(error.into()),
+            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return Err(error),
             Err(error) => {
                 tracing::warn!(?path, %error, "cannot lock the file: do not write it twice at once");
                 return Ok(file);
