@@ -41,7 +41,7 @@ impl Database {
     ///
     /// # Errors
     /// As [`Self::execute`]. A statement with a requirement gets the error kind `Version` until
-    /// all hosts run 0.1.4.
+    /// the log has switched its rules.
     ///
     /// # Cancel safety
     /// Not safe to cancel: the write may still be applied, whole and at most once.
@@ -109,7 +109,7 @@ impl Database {
     /// it, their copies halt until they get it.
     ///
     /// # Errors
-    /// As [`Self::execute`]. The kind is `Version` until all hosts run 0.1.4.
+    /// As [`Self::execute`]. The kind is `Version` until the log has switched its rules.
     ///
     /// # Cancel safety
     /// A cancelled call may still be carried out. It is safe to repeat.

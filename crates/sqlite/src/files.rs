@@ -80,7 +80,7 @@ fn import_file(
     let invalid = |why| io::Error::new(io::ErrorKind::InvalidData, why);
     let findings = Connection::open(&copy).and_then(|plain| portability::oversized_rows(&plain));
     refuse_any(&findings.map_err(|why| invalid(why.into()))?).map_err(invalid)?;
-    // Hosts of 0.1.4 can restore this, and later ones switch it.
+    // The restored log switches to the latest rules itself.
     let state = State {
         rules: Rules::Second,
         ..State::default()
@@ -130,22 +130,6 @@ fn adopt(
     }
     if writer.connection.own("PRAGMA user_version")? > 0 {
         writer.state.has_foreign_version = migrations.is_none();
-    } else if writer
-        .connection
-        .guard
-        .notes()
-        .schema
-        .virtual_tables
-        .is_empty()
-    {
-        // If the first rules are enough, hosts of 0.1.3 can restore the backup, too.
-        let latest = std::mem::take(&mut writer.state);
-        let findings = writer
-            .reconnect()
-            .and_then(|()| portability::findings(&writer.connection));
-        if findings != Ok(Vec::new()) {
-            writer.state = latest;
-        }
     }
     Ok(())
 }

@@ -147,7 +147,7 @@ impl StateMachine for Sqlite {
     }
 
     fn apply_switch(&mut self, _: ApplyContext, version: u16) {
-        // While a host of 0.1.4 takes part, a new log switches only to the second rules.
+        // Stored logs also have switches to the second rules.
         let rules = match version {
             2 => Rules::Second,
             _ => Rules::Third,

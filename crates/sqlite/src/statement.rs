@@ -157,7 +157,7 @@ impl Statement {
 /// Entry of the log. A later version may only add variants at the end.
 ///
 /// The first two variants name no rules, and follow those that are in force at their log index. So
-/// a client can send them without knowing whether the log has switched, as that of 0.1.3 does.
+/// a client can send them without knowing whether the log has switched.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Command {
     Transaction(Vec<Statement>),
