@@ -4,7 +4,12 @@
 ///
 /// Serde does not tell a deserializer which type it reads, and a visitor need not be `'static`, as
 /// a `TypeId` demands. Within one program, a type always has the same name.
-#[cfg(any(feature = "chrono", feature = "serde_json", feature = "time"))]
+#[cfg(any(
+    feature = "chrono",
+    feature = "jiff",
+    feature = "serde_json",
+    feature = "time"
+))]
 pub(crate) fn makes<'de, V: serde::de::Visitor<'de>, T>() -> bool {
     use std::any::type_name;
     let crate_of = |name: &'static str| name.trim_start_matches('<').split("::").next();
@@ -118,6 +123,13 @@ convert!("chrono", chrono::DateTime<chrono::Utc>, |time| {
 convert!("chrono", chrono::DateTime<chrono::FixedOffset>, |time| {
     time.to_utc()
 });
+convert!("jiff", jiff::civil::Date, |date| jiff_date_text(*date));
+convert!("jiff", jiff::civil::Time, |time| jiff_clock_text(*time));
+convert!("jiff", jiff::civil::DateTime, |time| jiff_text(*time));
+convert!("jiff", jiff::Timestamp, |time| {
+    let utc = jiff::tz::Offset::UTC.to_datetime(*time);
+    format!("{}+00:00", jiff_text(utc))
+});
 convert!("time", time::Date, |date| date.to_string());
 convert!("time", time::Time, |time| clock_text(*time));
 convert!("time", time::PrimitiveDateTime, |time| {
@@ -133,11 +145,41 @@ fn utc_text(time: time::OffsetDateTime) -> crate::Value {
     format!("{} {}+00:00", time.date(), clock_text(time.time())).into()
 }
 
-/// Writes a time of day as `chrono` does, so that the times of both crates compare as text.
 #[cfg(feature = "time")]
 fn clock_text(time: time::Time) -> String {
     let (hour, minute, second, nanos) = time.as_hms_nano();
+    format!("{hour:02}:{minute:02}:{second:02}{}", fraction_text(nanos))
+}
+
+#[cfg(feature = "jiff")]
+fn jiff_text(time: jiff::civil::DateTime) -> String {
+    format!(
+        "{} {}",
+        jiff_date_text(time.date()),
+        jiff_clock_text(time.time())
+    )
+}
+
+/// Writes a date as `chrono` does. `jiff` itself gives a negative year six digits.
+#[cfg(feature = "jiff")]
+fn jiff_date_text(date: jiff::civil::Date) -> String {
+    let sign = if date.year() < 0 { "-" } else { "" };
+    let year = date.year().unsigned_abs();
+    format!("{sign}{year:04}-{:02}-{:02}", date.month(), date.day())
+}
+
+#[cfg(feature = "jiff")]
+fn jiff_clock_text(time: jiff::civil::Time) -> String {
+    let fraction = fraction_text(time.subsec_nanosecond().unsigned_abs());
+    format!("{time:.0}{fraction}")
+}
+
+/// Writes a fraction of a second as `chrono` does, so that the times of all crates compare as text.
+#[cfg(any(feature = "jiff", feature = "time"))]
+fn fraction_text(nanos: u32) -> String {
     let fraction = format!(".{nanos:09}");
-    let fraction = fraction.trim_end_matches("000").trim_end_matches('.');
-    format!("{hour:02}:{minute:02}:{second:02}{fraction}")
+    fraction
+        .trim_end_matches("000")
+        .trim_end_matches('.')
+        .to_owned()
 }

@@ -30,7 +30,7 @@ mod state;
 mod statement;
 mod streamed_pages;
 mod time_zone;
-#[cfg(any(feature = "chrono", feature = "time"))]
+#[cfg(any(feature = "chrono", feature = "jiff", feature = "time"))]
 mod times;
 mod tokens;
 mod transact;

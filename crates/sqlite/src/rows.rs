@@ -275,6 +275,15 @@ impl<'de> Deserializer<'de> for Column<'_> {
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, RowError> {
+        #[cfg(feature = "jiff")]
+        if crate::times::is_for_jiff::<V>() {
+            // The stored text itself must not reach `jiff`, which would drop an offset or a date.
+            let Some(text) = crate::times::for_jiff::<V>(self.value) else {
+                let expected: &dyn serde::de::Expected = &visitor;
+                return Err(RowError::custom(format!("the value is not {expected}")));
+            };
+            return visitor.visit_str(&text);
+        }
         #[cfg(feature = "chrono")]
         if let Some(text) = crate::times::for_chrono::<V>(self.value) {
             return visitor.visit_str(&text);

@@ -1,6 +1,6 @@
 //! Reads the times that SQLite, sqlx, rusqlite and this crate store.
 //!
-//! The types of `chrono` and `time` deserialize from other forms, so this gives each its own.
+//! The types of `chrono`, `jiff` and `time` deserialize from other forms, so each gets its own.
 
 use crate::Value;
 
@@ -152,6 +152,53 @@ pub(crate) fn for_chrono<'de, V: serde::de::Visitor<'de>>(value: &Value) -> Opti
     }
     // To drop another offset would give another moment.
     (parts.offset == 0).then_some(naive)
+}
+
+/// Returns `true` if `V` is a visitor of `jiff` for one of the types that can be bound.
+#[cfg(feature = "jiff")]
+pub(crate) fn is_for_jiff<'de, V: serde::de::Visitor<'de>>() -> bool {
+    use crate::conversions::makes;
+    makes::<V, jiff::Timestamp>()
+        || makes::<V, jiff::civil::DateTime>()
+        || makes::<V, jiff::civil::Date>()
+        || makes::<V, jiff::civil::Time>()
+}
+
+/// Returns the text from which such a visitor makes the stored time. `None` if the value does not
+/// fit its type.
+#[cfg(feature = "jiff")]
+pub(crate) fn for_jiff<'de, V: serde::de::Visitor<'de>>(value: &Value) -> Option<String> {
+    use crate::conversions::makes;
+    let parts = Parts::of(value)?;
+    let date = || {
+        let (year, month, day) = parts.date?;
+        jiff::civil::Date::new(
+            year.try_into().ok()?,
+            month.cast_signed(),
+            day.cast_signed(),
+        )
+        .ok()
+    };
+    let [hour, minute, second, nanos] = parts.clock.unwrap_or_default();
+    let clock = format!("{hour:02}:{minute:02}:{second:02}.{nanos:09}");
+    if makes::<V, jiff::Timestamp>() {
+        let sign = if parts.offset < 0 { '-' } else { '+' };
+        let offset = parts.offset.unsigned_abs();
+        Some(format!(
+            "{}T{clock}{sign}{:02}:{:02}",
+            date()?,
+            offset / 60,
+            offset % 60
+        ))
+    } else if parts.offset != 0 {
+        None
+    } else if makes::<V, jiff::civil::DateTime>() {
+        Some(format!("{}T{clock}", date()?))
+    } else if makes::<V, jiff::civil::Date>() {
+        Some(parts.clock.is_none().then(date)??.to_string())
+    } else {
+        parts.date.is_none().then_some(clock)
+    }
 }
 
 /// Returns `true` if `V` is a visitor of `time` for one of the types that can be bound.

@@ -129,6 +129,17 @@ async fn each_type_reads_what_it_has_bound() {
         round_trip(copies, &PrimitiveDateTime::new(utc.date(), utc.time()));
         round_trip(copies, &utc.date());
         round_trip(copies, &utc.time());
+
+        let stamp = jiff::Timestamp::from_nanosecond(utc.unix_timestamp_nanos()).unwrap();
+        let civil = jiff::tz::Offset::UTC.to_datetime(stamp);
+        round_trip(copies, &stamp);
+        round_trip(copies, &civil);
+        round_trip(copies, &civil.date());
+        round_trip(copies, &civil.time());
+        assert_eq!(
+            params![stamp, civil.date(), civil.time()],
+            params![utc, utc.date(), utc.time()]
+        );
     }
 }
 
@@ -162,12 +173,16 @@ async fn times_are_read_as_sqlite_and_sqlx_write_them() {
             let time = OffsetDateTime::from_unix_timestamp_nanos(nanos).unwrap();
             assert_reads(&output, &chrono);
             assert_reads(&output, &time);
+            let stamp = jiff::Timestamp::from_millisecond(millis).unwrap();
+            assert_reads(&output, &stamp);
             if is_utc {
+                assert_reads(&output, &jiff::tz::Offset::UTC.to_datetime(stamp));
                 assert_reads(&output, &chrono.naive_utc());
                 assert_reads(&output, &PrimitiveDateTime::new(time.date(), time.time()));
             } else {
                 output.rows::<NaiveDateTime>().unwrap_err();
                 output.rows::<PrimitiveDateTime>().unwrap_err();
+                output.rows::<jiff::civil::DateTime>().unwrap_err();
             }
         }
     }
@@ -213,6 +228,8 @@ fn what_is_no_time_is_an_error() {
         output.rows::<NaiveDateTime>().unwrap_err();
         output.rows::<OffsetDateTime>().unwrap_err();
         output.rows::<time::Date>().unwrap_err();
+        output.rows::<jiff::Timestamp>().unwrap_err();
+        output.rows::<jiff::civil::Date>().unwrap_err();
     }
 }
 
