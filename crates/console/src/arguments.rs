@@ -84,7 +84,7 @@ pub(crate) enum Command {
     /// Waits until all logs serve, and have their copies
     Wait {
         /// Gives up after this time, such as 5m
-        #[arg(long, value_parser = humantime::parse_duration, value_name = "TIME")]
+        #[arg(long, value_parser = crate::durations::parse, value_name = "TIME")]
         timeout: Option<Duration>,
     },
     #[command(flatten)]

@@ -36,6 +36,7 @@
 
 mod arguments;
 mod client;
+mod durations;
 mod failure;
 mod host;
 mod link;

@@ -77,16 +77,16 @@ pub(crate) struct Settings {
     #[arg(long, env = "QUORATE_ARCHIVE")]
     archive: Option<String>,
     /// How far back the archive can restore [default: 7days]
-    #[arg(long, env = "QUORATE_ARCHIVE_KEEP", value_parser = humantime::parse_duration, value_name = "TIME", requires = "archive")]
+    #[arg(long, env = "QUORATE_ARCHIVE_KEEP", value_parser = crate::durations::parse, value_name = "TIME", requires = "archive")]
     archive_keep: Option<Duration>,
     /// Longest time for which a write waits for its upload [default: 10s]
-    #[arg(long, env = "QUORATE_ARCHIVE_EVERY", value_parser = humantime::parse_duration, value_name = "TIME", requires = "archive")]
+    #[arg(long, env = "QUORATE_ARCHIVE_EVERY", value_parser = crate::durations::parse, value_name = "TIME", requires = "archive")]
     archive_every: Option<Duration>,
     /// Time after which the copies of a silent host are replaced [default: 5m]
-    #[arg(long, env = "QUORATE_REPLACE_AFTER", value_parser = humantime::parse_duration, value_name = "TIME")]
+    #[arg(long, env = "QUORATE_REPLACE_AFTER", value_parser = crate::durations::parse, value_name = "TIME")]
     replace_after: Option<Duration>,
     /// Time without a leader after which a voter stands for election [default: 300ms]
-    #[arg(long, env = "QUORATE_ELECTION_TIMEOUT", value_parser = humantime::parse_duration, value_name = "TIME")]
+    #[arg(long, env = "QUORATE_ELECTION_TIMEOUT", value_parser = crate::durations::parse, value_name = "TIME")]
     election_timeout: Option<Duration>,
     /// Lets copies serve that have run old commands again with this build. The status names it
     #[arg(long, env = "QUORATE_ACCEPT_BUILD", value_name = "BUILD")]

@@ -181,7 +181,7 @@ fn meta((path, size): (String, u64)) -> os::Result<ObjectMeta> {
     Ok(ObjectMeta {
         location: Path::parse(path)?,
         // An archive goes by the names of its objects, and never by this time.
-        last_modified: chrono::DateTime::UNIX_EPOCH,
+        last_modified: std::time::UNIX_EPOCH.into(),
         size,
         e_tag: None,
         version: None,

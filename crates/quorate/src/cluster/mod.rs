@@ -24,6 +24,7 @@ mod on_disk;
 mod orders;
 mod ready;
 mod restore;
+mod rfc3339;
 mod stops;
 mod testing;
 mod typed;

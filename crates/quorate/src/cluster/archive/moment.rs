@@ -10,11 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::ArchiveError;
 use crate::FeedEntry;
+use crate::cluster::rfc3339;
 
 /// Distance from the clocks from which on a log time counts as wrong.
 pub(super) const AHEAD_MAX: Duration = Duration::from_secs(120);
-/// The end of the year 9999, behind which RFC 3339 has no dates.
-const LAST_DATE: Timestamp = Timestamp(253_402_300_799_999);
 
 /// State to which a log is restored.
 ///
@@ -92,7 +91,7 @@ impl FromStr for Moment {
         {
             return Ok(Self::Point(Point::new(Position(index), time)));
         }
-        humantime::parse_rfc3339(text).map(Self::from).map_err(|_| {
+        rfc3339::parse(text).map(Self::Time).ok_or_else(|| {
             ArchiveError::Refused(format!(
                 "{text:?} is no moment: write `latest`, a log index, or a time in UTC such as \
                  2027-01-02T14:03:00Z"
@@ -107,10 +106,7 @@ impl fmt::Display for Moment {
             Self::Latest => f.write_str("latest"),
             Self::Index(position) => position.fmt(f),
             Self::Point(point) => write!(f, "{}@{}", point.position, Self::Time(point.time)),
-            Self::Time(time) => {
-                let time = UNIX_EPOCH + Duration::from_millis(time.min(LAST_DATE).0);
-                humantime::format_rfc3339_millis(time).fmt(f)
-            }
+            Self::Time(time) => f.write_str(&rfc3339::format(time)),
         }
     }
 }

@@ -26,8 +26,6 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const SHOWN_MAX: usize = 10;
 /// Number of bytes that it prints of each.
 const SHOWN_BYTES_MAX: usize = 200;
-/// End of the year 9999, behind which no date can be printed.
-const LAST_DATE: u64 = 253_402_300_799_999;
 
 /// Proposal to let a log go on without some commands, from [`Cluster::skip_command`].
 ///
@@ -431,12 +429,11 @@ impl fmt::Display for SkippedCommand {
         let bytes = self.command.len();
         let shown = self.command[..bytes.min(SHOWN_BYTES_MAX)].escape_ascii();
         let more = if bytes > SHOWN_BYTES_MAX { "…" } else { "" };
-        let time = std::time::UNIX_EPOCH + Duration::from_millis(self.time.0.min(LAST_DATE));
         write!(
             f,
             "index {} at {}, {bytes} bytes \"{shown}{more}\": {}",
             self.position,
-            humantime::format_rfc3339_millis(time),
+            crate::cluster::rfc3339::format(self.time),
             self.reason.escape_debug()
         )
     }
