@@ -22,9 +22,9 @@ echo 'use quorate_kv as _;' >>"$work/program/src/main.rs"
 cp Cargo.lock "$work/program"
 {
     printf '[package]\nname = "program"\nedition = "2024"\n[workspace]\n[profile.dev]\nlto = "off"\ndebug = "line-tables-only"\n'
-    printf '[dependencies]\nquorate = "0.1"\nserde = { version = "1", features = ["derive"] }\n'
+    printf '[dependencies]\nquorate = "0.2"\nserde = { version = "1", features = ["derive"] }\n'
     printf 'tokio = { version = "1", features = ["macros", "rt-multi-thread"] }\n'
-    printf 'quorate-kv = { version = "0.1", default-features = false, features = ["server"] }\n[patch.crates-io]\n'
+    printf 'quorate-kv = { version = "0.2", default-features = false, features = ["server"] }\n[patch.crates-io]\n'
     for package in "$work"/quorate-*[0-9]; do
         folder=$(basename "$package")
         printf '%s = { path = "../%s" }\n' "${folder%-*}" "$folder"

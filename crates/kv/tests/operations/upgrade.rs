@@ -1,4 +1,4 @@
-//! Rolling upgrade from each released version, under load, and back.
+//! Rolling upgrade from the last release, under load, and back.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -14,21 +14,15 @@ use crate::cluster::Cluster;
 use crate::process::{Member, NEW, member, until};
 use crate::shards::rows;
 
-const LAST_RELEASE: &str = "4ca77fbd";
-/// Commits of the releases before it that have shards: 0.1.3, and the two that call themselves 0.1.2.
-const WITH_SHARDS: [&str; 3] = ["e125cb3b", "1d9b9bef", "6edbacbe"];
-/// Commits of 0.1.1 and 0.1.0.
-const WITHOUT_SHARDS: [&str; 2] = ["498a393", FIRST_VERSION];
-const FIRST_VERSION: &str = "3f5634f";
+/// Commit of 0.1.5.
+const LAST_RELEASE: &str = "a0a60e87";
 /// Longest time without an acknowledged write. A failover takes about a second; a busy machine takes longer.
 const OUTAGE_MAX: Duration = Duration::from_secs(20);
 const WRITERS: usize = 4;
 
-/// Builds a version from the git history, without optimisation, and returns the path of its server.
-fn build(commit: &str) -> PathBuf {
-    // Two tests need the same version.
-    static BUILDING: Mutex<()> = Mutex::new(());
-    let _alone = BUILDING.lock().unwrap();
+/// Builds the last release from the git history, and returns the path of its server.
+fn build_last_release() -> PathBuf {
+    let commit = LAST_RELEASE;
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let dir = root.join("target/upgrade");
     let source = dir.join(commit);
@@ -47,23 +41,13 @@ fn build(commit: &str) -> PathBuf {
         );
         run(&unpack, "git archive failed");
     }
-    let crates = [
-        "core",
-        "journal",
-        "paxos",
-        "primary-backup",
-        "raft",
-        "replication",
-        "sim",
-    ];
-    let plain =
-        crates.map(|name| format!(" --config profile.dev.package.quorate-{name}.opt-level=0"));
+    // Optimisation, scripts, metrics and TLS would only lengthen the build.
     let build = format!(
-        "cargo build --quiet --manifest-path target/upgrade/{commit}/Cargo.toml -p quorate-kv --target-dir target/upgrade/{commit}/target{}",
-        plain.concat()
+        "cd target/upgrade/{commit} && cargo build --quiet --target-dir target --profile quick \
+         -p quorate-kv --no-default-features --features server"
     );
-    run(&build, "the old version does not build");
-    source.join("target/debug/quorate-kv")
+    run(&build, "the last release does not build");
+    source.join("target/quick/quorate-kv")
 }
 
 /// Clients that write through whichever member answers.
@@ -164,34 +148,13 @@ fn write(writer: usize, members: &Mutex<Vec<String>>, done: &AtomicBool) -> (usi
 #[test]
 #[ignore = "builds an old version: cargo xtask upgrade"]
 fn servers_are_updated_from_the_last_release() {
-    update_from(LAST_RELEASE);
-    exchange_snapshots_with(LAST_RELEASE);
-    update_shards_from(LAST_RELEASE);
-}
-
-#[test]
-#[ignore = "builds old versions: cargo xtask upgrade"]
-fn servers_are_updated_from_older_releases() {
-    for commit in WITH_SHARDS.into_iter().chain(WITHOUT_SHARDS) {
-        update_from(commit);
-        exchange_snapshots_with(commit);
-    }
-}
-
-#[test]
-#[ignore = "builds old versions: cargo xtask upgrade"]
-fn shards_are_updated_from_older_releases() {
-    for commit in WITH_SHARDS {
-        update_shards_from(commit);
-    }
-}
-
-/// Lets a member of each version catch up by a snapshot of the other.
-fn exchange_snapshots_with(commit: &str) {
-    let old = build(commit);
+    let old = build_last_release();
     let old = old.to_str().unwrap();
+    update_from(old);
+    // A member of each version catches up by a snapshot of the other.
     catch_up(old, NEW);
     catch_up(NEW, old);
+    update_shards_from(old);
 }
 
 /// Lets a member miss entries that the two others have dropped, when it has a snapshot of its own.
@@ -199,7 +162,6 @@ fn catch_up(senders: &str, receiver: &str) {
     let cluster = Cluster::new();
     let often = ["--snapshot-every-bytes", "65536"];
     let start = |program, id| Member::ready(&mut cluster.founder(program, id, &often));
-    // Two new founders would found a history without it, and then refuse an old program.
     let late = start(receiver, 3);
     let (first, _second) = (start(senders, 1), start(senders, 2));
     let value = "v".repeat(4000);
@@ -231,9 +193,7 @@ fn agree_on_a_history(members: &[Member]) {
 }
 
 /// Updates the members one by one under load, and some of them back.
-fn update_from(commit: &str) {
-    let old = build(commit);
-    let (old, new) = (old.to_str().unwrap(), NEW);
+fn update_from(old: &str) {
     let cluster = Cluster::new();
     let start =
         |program, at: usize| Member::ready(&mut cluster.founder(program, at as u64 + 1, &[]));
@@ -242,24 +202,26 @@ fn update_from(commit: &str) {
     let load = Load::begin(&members);
     // One returns to the old version before the last one is updated, and one after it.
     let steps = [
-        (new, 0),
-        (new, 1),
+        (NEW, 0),
+        (NEW, 1),
         (old, 0),
-        (new, 0),
-        (new, 2),
+        (NEW, 0),
+        (NEW, 2),
         (old, 1),
-        (new, 1),
+        (NEW, 1),
     ];
     for (program, index) in steps {
-        if (program, index) == (old, 1) {
-            agree_on_a_history(&members);
-        }
         members[index].ask("QUORATE TRANSFER\n");
         members.remove(index).stop();
         members.insert(index, start(program, index));
         load.members.lock().unwrap()[index].clone_from(&members[index].client);
         members[index].until("SET a 1\n", "+OK\r\n");
         members[index].until("GET a\n", "$1\r\n1\r\n");
+        // Both versions know the same stored commands, so a transaction leaves the way back open.
+        members[index].until(
+            "MULTI\nSET b 1\nGET b\nEXEC\n",
+            "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n$1\r\n1\r\n",
+        );
     }
     let counts = load.end();
     for member in &members {
@@ -276,24 +238,11 @@ fn update_from(commit: &str) {
         }
     }
     agree_on_a_history(&members);
-    if commit != FIRST_VERSION {
-        return;
-    }
-    // With the first new command, the way back ends.
-    members[0].until("MULTI\nINCR n\nEXEC\n", "+OK\r\n+QUEUED\r\n*1\r\n:1\r\n");
-    members.remove(2).stop();
-    let refused = start(old, 2);
-    let said = refused.ask("GET a\n");
-    assert!(
-        said.starts_with('-'),
-        "an old program would skip the new command: {said}"
-    );
-    assert_eq!(members[1].ask("GET n\n"), "$1\r\n1\r\n");
 }
 
 /// Updates a cluster with shards under load, which then manages itself.
-fn update_shards_from(commit: &str) {
-    let (old, mut hosts) = (build(commit), Cluster::new());
+fn update_shards_from(old: &str) {
+    let mut hosts = Cluster::new();
     let start = |hosts: &mut Cluster, program: &str, id: u64| {
         let mut command = hosts.founder(program, id, &["--log", "warn"]);
         if id > 3 {
@@ -305,12 +254,9 @@ fn update_shards_from(commit: &str) {
             ];
             command = member(program, id, &hosts.data(id), &more);
         }
-        if program == NEW {
-            command.args(["--replace-after-ms", "5000"]);
-        }
+        command.args(["--replace-after-ms", "5000"]);
         hosts.running.insert(id, Member::ready(&mut command));
     };
-    let old = old.to_str().unwrap();
     (1..=4).for_each(|id| start(&mut hosts, old, id));
     hosts.order(&format!("QUORATE ADD 4 {}", hosts.peer(4)));
     let load = Load::begin(hosts.running.values());

@@ -1,4 +1,4 @@
-//! Rolling upgrade of a `Cluster` from a released version, under load, on real processes.
+//! Rolling upgrade of a `Cluster` from the last release, under load, on real processes.
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -9,14 +9,12 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
-use std::sync::{Mutex, PoisonError};
 
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
-const LAST_RELEASE: &str = "4ca77fbd";
-/// Commits of the releases before it, from 0.1.3 on. Earlier ones cannot change a policy.
-const OLDER_RELEASES: [&str; 1] = ["e125cb3b"];
+/// Commit of 0.1.5.
+const LAST_RELEASE: &str = "a0a60e87";
 /// Names of the logs, and their first policies. The first three keep theirs.
 const LOGS: [(&str, &str); 4] = [
     ("raft", "raft"),
@@ -60,6 +58,8 @@ fn build(commit: Option<&str>) -> PathBuf {
         tokio = {{ version = "1", features = ["rt-multi-thread", "time"] }}
 
         [profile.dev]
+        codegen-units = 1
+        incremental = false
         debug = false
         debug-assertions = false
         overflow-checks = true
@@ -71,7 +71,7 @@ fn build(commit: Option<&str>) -> PathBuf {
     );
     fs::write(package.join("Cargo.toml"), manifest).unwrap();
     fs::copy(source.join("Cargo.lock"), package.join("Cargo.lock")).unwrap();
-    // All versions share the build of their dependencies.
+    // Both versions share the build of their dependencies.
     let words = ["build", "--quiet", "--target-dir", "../target"];
     run(Command::new("cargo").current_dir(&package).args(words));
     let program = package.join("program");
@@ -240,40 +240,24 @@ impl Deployment {
 #[test]
 #[ignore = "builds an old version: cargo xtask upgrade"]
 fn hosts_are_updated_from_the_last_release() {
-    update_from(&[LAST_RELEASE]);
-}
-
-#[test]
-#[ignore = "builds old versions: cargo xtask upgrade"]
-fn hosts_are_updated_from_older_releases() {
-    update_from(&OLDER_RELEASES);
-}
-
-/// Updates a cluster of each release host by host, under load.
-fn update_from(commits: &[&str]) {
-    // The builds share a directory, and a build replaces a program that another test may run.
-    static BUILDS: Mutex<()> = Mutex::new(());
-    let _alone = BUILDS.lock().unwrap_or_else(PoisonError::into_inner);
     let new = build(None);
-    for commit in commits {
-        let old = build(Some(commit));
-        assert!(
-            fs::read(&old).unwrap() != fs::read(&new).unwrap(),
-            "the builds got mixed up"
-        );
-        let mut deployment = Deployment::found(&old);
-        deployment.add_client(&old);
-        deployment.add_client(&new);
-        deployment.install(1, &new);
-        deployment.set_policy(1, "paxos");
-        deployment.install(2, &new);
-        deployment.set_policy(3, "primary-backup/push/quorum");
-        // It finds files, seals and sessions that the new version has written.
-        deployment.install(1, &old);
-        deployment.install(1, &new);
-        deployment.install(3, &new);
-        deployment.add_client(&old);
-        deployment.set_policy(2, "raft/pull");
-        deployment.check();
-    }
+    let old = build(Some(LAST_RELEASE));
+    assert!(
+        fs::read(&old).unwrap() != fs::read(&new).unwrap(),
+        "the builds got mixed up"
+    );
+    let mut deployment = Deployment::found(&old);
+    deployment.add_client(&old);
+    deployment.add_client(&new);
+    deployment.install(1, &new);
+    deployment.set_policy(1, "paxos");
+    deployment.install(2, &new);
+    deployment.set_policy(3, "primary-backup/push/quorum");
+    // It finds files, seals and sessions that the new version has written.
+    deployment.install(1, &old);
+    deployment.install(1, &new);
+    deployment.install(3, &new);
+    deployment.add_client(&old);
+    deployment.set_policy(2, "raft/pull");
+    deployment.check();
 }
