@@ -1,5 +1,6 @@
 //! One data set on more and more hosts, whose links are the bottleneck.
-#![allow(deprecated, reason = "this plan is even without the reports of hosts")]
+
+mod balance;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,8 +54,8 @@ pub fn measure(sizes: &[usize]) -> Vec<Size> {
         while catalog.shards.len() < SHARDS_PER_HOST * hosts {
             split_all(&mut catalog);
         }
-        let goals = catalog.rebalance((&ids(*hosts), &ids(COPIES)), true);
-        complete(&mut catalog, goals.expect("no host is drained"));
+        let goals = balance::moves(&catalog, &ids(*hosts));
+        complete(&mut catalog, goals);
         run(&catalog, *hosts)
     };
     sizes.iter().map(grow).collect()
@@ -78,10 +79,14 @@ fn apply(catalog: &mut Catalog, order: Order) {
 /// Returns a catalog that has only the data set, with so many shards on three hosts.
 fn create(count: u16) -> Catalog {
     let mut catalog = Catalog::default();
-    let goals = catalog.place(Policy::default(), (count, COPIES), &ids(COPIES));
+    let bound = |at: u16| (u32::from(Slots::COUNT) * u32::from(at) / u32::from(count)) as u16;
+    let goal = |at| {
+        let slots = Slots::new(bound(at), bound(at + 1));
+        Goal::new(slots, Policy::default(), ids(COPIES))
+    };
     let order = Order::Create {
         data_set: DATA_SET,
-        shards: goals.expect("there is a host for each copy"),
+        shards: (0..count).map(goal).collect(),
         port_offset: 0,
         is_cluster: true,
     };

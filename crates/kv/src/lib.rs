@@ -32,12 +32,4 @@ pub mod reconciler;
 pub mod server;
 pub mod store;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `reconciler`")]
-pub mod shards {
-    pub use crate::reconciler::*;
-}
-
-#[doc(no_inline)]
-pub use store::CommandError as Refusal;
 pub use store::{Command, CommandError, KvStore, Reply};

@@ -7,12 +7,10 @@
 //! The types are stored in snapshots and commands, so their fields and variants never change.
 
 mod cluster;
-mod inherit;
+mod former;
 mod order;
-mod plan;
 mod policy;
 #[cfg(test)]
-#[allow(deprecated, reason = "programs may still plan as version 0.1.2 did")]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -211,7 +209,8 @@ impl Catalog {
         (self.open_changes()).find(|(_, change)| change.shard == id || change.target == Some(id))
     }
 
-    /// Returns the open changes that have their turn in version 0.1.2: those of one host run one after the other.
+    /// Returns the open changes that have their turn in an inherited catalog: those of one host run
+    /// one after the other.
     pub fn due(&self) -> impl Iterator<Item = (u32, &Change)> {
         let mut busy = BTreeSet::<NodeId>::new();
         self.open_changes().filter(move |(_, change)| {
@@ -239,6 +238,18 @@ impl Catalog {
 }
 
 impl Shard {
+    /// Returns its present state as a goal, with its leader first. The first log counts as being on
+    /// its `voters`.
+    pub fn as_goal(&self, voters: &[NodeId]) -> Goal {
+        let mut hosts = if self.hosts.is_empty() {
+            voters.to_vec()
+        } else {
+            self.hosts.clone()
+        };
+        hosts.sort_by_key(|host| Some(*host) != self.leader);
+        Goal::new(self.slots, self.policy, hosts)
+    }
+
     fn new(data_set: u16, goal: &Goal) -> Self {
         Self {
             data_set,

@@ -15,10 +15,14 @@ impl Cluster {
     fn with_shards(count: u16) -> Self {
         let mut this = Self(None);
         this.order(Order::Found(Policy::default())).unwrap();
-        let shards = this.get().place(Policy::default(), (count, 3), &ids(1..=3));
+        let bound = |at: u16| (u32::from(Slots::COUNT) * u32::from(at) / u32::from(count)) as u16;
+        let goal = |at| {
+            let slots = Slots::new(bound(at), bound(at + 1));
+            Goal::new(slots, Policy::default(), ids(1..=3))
+        };
         let create = Order::Create {
             data_set: 1,
-            shards: shards.unwrap(),
+            shards: (0..count).map(goal).collect(),
             port_offset: 0,
             is_cluster: true,
         };
@@ -46,27 +50,6 @@ impl Cluster {
         let mut goal = self.get().shards[&ShardId(id)].as_goal(&ids(1..=3));
         goal.slots = Slots::new(at, goal.slots.end());
         self.open(vec![(ShardId(id), goal)])
-    }
-
-    /// Carries out a plan for these hosts, and returns its number of changes.
-    fn rebalance(&mut self, hosts: &[NodeId], evens: bool) -> usize {
-        let goals = self.get().rebalance((hosts, &ids(1..=3)), evens).unwrap();
-        let count = goals.len();
-        self.open(goals).unwrap();
-        while let Some((id, _)) = { self.get().due().next() } {
-            self.order(Order::Finish(id, Position(1))).unwrap();
-        }
-        count
-    }
-
-    /// Returns the numbers of the shards of data set 1 that a host holds and leads.
-    fn share(&self, host: NodeId) -> (usize, usize) {
-        let shards = || self.get().serving().filter(|(_, it)| it.data_set == 1);
-        let leads = shards().filter(|(_, it)| it.as_goal(&[]).hosts[0] == host);
-        (
-            shards().filter(|(_, it)| it.hosts.contains(&host)).count(),
-            leads.count(),
-        )
     }
 }
 
@@ -112,53 +95,6 @@ fn limits_are_refused_in_clear_words() {
         let refusal = cluster.open(vec![(ShardId(1), goal.clone())]);
         assert_eq!(refusal, Err("a shard has 1 to 16 different hosts".into()));
     }
-}
-
-#[test]
-fn a_rebalance_gives_each_host_an_equal_share_and_a_second_one_changes_nothing() {
-    for (shards, count) in [
-        (2, 6),
-        (6, 6),
-        (8, 4),
-        (16, 16),
-        (64, 32),
-        (256, 64),
-        (48, 48),
-        (7, 5),
-    ] {
-        let (mut cluster, hosts) = (Cluster::with_shards(shards), ids(1..=count));
-        assert!(cluster.rebalance(&hosts, true) > 0);
-        let (held, led): (Vec<_>, Vec<_>) = hosts.iter().map(|host| cluster.share(*host)).unzip();
-        for share in [held, led] {
-            let spread = share.iter().max().unwrap() - share.iter().min().unwrap();
-            assert!(spread <= 1, "{shards} shards on {count} hosts: {share:?}");
-        }
-        assert_eq!(cluster.rebalance(&hosts, true), 0);
-        assert_eq!(cluster.get().shards[&ShardId::FIRST].slots, Slots::ALL);
-    }
-}
-
-#[test]
-fn a_drain_also_takes_database_0_out_of_the_first_log() {
-    let mut cluster = Cluster::with_shards(2);
-    cluster.order(Order::Drain(NodeId(2), true)).unwrap();
-    let three = ids(1..=3);
-    assert_eq!(
-        cluster.get().rebalance((&three, &three), false),
-        Err(ShardId::FIRST)
-    );
-    assert_eq!(cluster.rebalance(&ids(1..=4), false), 3);
-    assert!(
-        cluster
-            .get()
-            .serving()
-            .all(|(_, it)| it.hosts == ids([1, 3, 4]))
-    );
-    assert_eq!(
-        cluster.get().logs_of(NodeId(2)).len(),
-        2,
-        "until they have settled"
-    );
 }
 
 #[test]
@@ -243,7 +179,7 @@ fn without_the_planner_only_a_host_without_shards_is_removed() {
     let refusal = order(ClusterOrder::Remove(NodeId(1))).unwrap_err();
     assert!(refusal.contains("has shards"), "{refusal}");
     order(ClusterOrder::Remove(NodeId(4))).unwrap();
-    // Late orders of older programs bring back neither a host nor an empty catalog.
+    // Late orders of version 4 bring back neither a host nor an empty catalog.
     for late in [
         Order::Drain(NodeId(5), false),
         Order::Found(Policy::default()),

@@ -20,10 +20,6 @@ pub struct InitialMembers {
     pub learners: Vec<NodeId>,
 }
 
-/// Members at the first start.
-#[deprecated(note = "renamed to `InitialMembers`")]
-pub type Founding = InitialMembers;
-
 impl InitialMembers {
     /// Returns all members, in ascending order.
     pub fn members(&self) -> Vec<NodeId> {

@@ -8,8 +8,6 @@ mod settings;
 
 #[doc(hidden)]
 pub use flags::with_flags;
-#[allow(deprecated, reason = "former name")]
-pub use members::Founding;
 pub use members::InitialMembers;
 pub use options::{Options, ProcessOptions, user_data};
 pub use settings::{LogConfig, Settings};

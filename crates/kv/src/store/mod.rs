@@ -48,8 +48,6 @@ pub use ownership::{Copied, NOT_SERVED, Ownership, ShardCommand};
 #[cfg(feature = "server")]
 pub(crate) use pages::PAGE_BYTES;
 use replay::{Batches, replay_sets};
-#[doc(no_inline)]
-pub use reply::CommandError as Refusal;
 pub use reply::{CommandError, Reply};
 pub use slots::{Slots, slot_of};
 pub use snapshot::KvSnapshot;

@@ -1,6 +1,6 @@
-//! Hosts and logs in the catalog of version 0.1.2, which does not store them by themselves.
+//! Reader of a catalog in version 4 of the stored commands, which has no records of hosts and logs.
 //!
-//! Keepers follow this view while an older program may be a member. The takeover stores it.
+//! Old directories hold such a catalog. Keepers follow this view of it until the takeover stores it.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use quorate_placement::{Catalog as Placement, Change as LogChange, ChangeState, 
 use super::{Catalog, Change, ClusterCatalog, Shard, ShardId, State, sorted};
 
 impl ClusterCatalog {
-    /// Returns the catalog that an older program has stored, with a view of its logs.
+    /// Returns a catalog of version 4, with a view of its logs.
     pub fn inherit(catalog: Arc<Catalog>) -> Self {
         let mut placement = Placement::default();
         (placement.is_inherited, placement.is_managed) = (true, false);
