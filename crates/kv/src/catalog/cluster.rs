@@ -39,7 +39,7 @@ pub struct ClusterCatalog {
 pub enum ClusterOrder {
     /// Order that is stored as version 4. After the takeover, none of these creates or moves a shard.
     Shards(Order),
-    /// Makes the catalog, or takes over that of an older program. Later ones have no effect.
+    /// Makes the catalog, or takes over one of version 4. Later ones have no effect.
     TakeOver {
         /// Policy of the first log.
         policy: Policy,
@@ -106,7 +106,7 @@ impl ClusterOrder {
             let lists = lists.into_iter().filter(|list| !list.is_empty());
             return lists.map(Self::Place).collect();
         }
-        // Older programs know that a shard is founded once it has had a leader.
+        // A catalog of version 4 knows that a shard is founded once it has had a leader.
         let lead = |order| match order {
             Placing::Born(copy, _) => Some(Self::Shards(Order::Lead(copy.log.into(), host))),
             _ => None,
@@ -445,7 +445,7 @@ impl ClusterCatalog {
 
     /// Says whether the newest shard has the default number of copies.
     fn set_default_of_last(&mut self, has_default_copies: bool) {
-        // `log_mut` would raise the serial number, which older programs do not do here.
+        // `log_mut` would raise the serial number, which no release does for this stored order.
         let logs = &mut Arc::make_mut(&mut self.placement).logs;
         let log = logs.get_mut(&self.catalog.last_shard.into());
         Arc::make_mut(log.expect("it was just added")).has_default_copies = has_default_copies;

@@ -299,7 +299,7 @@ impl Server {
 
     async fn serve_node(mut self, node: Node<KvStore>, closing: watch::Receiver<bool>) {
         let address = self.local_addr().ok();
-        // With a contact and no report, it would pass for an older program.
+        // With a contact and no report, it would pass for a release before 0.1.5.
         node.set_report(MemberReport::default().encode()).await;
         let announced = self.announced.take().zip(address);
         let announced = announced.map(|(it, address)| it.or_port(address.port()));

@@ -180,7 +180,7 @@ impl ClusterOrder {
         [Self::VERSION, Self::UPGRADED]
             .into_iter()
             .find_map(|version| {
-                // Older programs take a later order under an earlier version for no command.
+                // A later order under an earlier version has never been applied as a command.
                 decode_exactly::<Self>(bytes, version).filter(|order| order.version() == version)
             })
     }

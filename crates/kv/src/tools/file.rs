@@ -41,7 +41,7 @@ impl Origin {
         Self { protocol, database }
     }
 
-    /// Encodes it. Older programs ignore the member of the epoch, so they read such a file, too.
+    /// Encodes it as the epoch of a snapshot, for which a backup has no other use.
     fn to_epoch(self) -> Epoch {
         let known = PROTOCOLS.into_iter().find(|it| Some(it.0) == self.protocol);
         Epoch {

@@ -77,7 +77,8 @@ fn find(first: &Member, id: ShardId) -> Result<(&Shard, [CopyId; 2]), &'static s
     } else {
         let (present, log) = (copy_of(known, id), known.log(id));
         let is_founded = log.is_some_and(|it| it.history.is_some());
-        // The other hosts may have begun the next copies already. Older programs know only one name.
+        // The other hosts may have begun the next copies already. An inherited catalog knows
+        // only one name for a copy.
         let is_next =
             known.placement.is_inherited || (!is_founded && log.is_some_and(|it| it.is_restoring));
         if !is_next && !is_founded {

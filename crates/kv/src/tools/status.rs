@@ -19,6 +19,8 @@ use crate::End;
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 /// Health of a silent host whose copies the cluster has replaced.
 const GONE: &str = "replaced";
+/// Next step for a member that cannot run beside this release.
+const UPDATE: &str = "update all members to 0.1.5 first, or stop all and update them together";
 const HEAD: Row<&str> = [
     "ID",
     "ADDRESS",
@@ -116,7 +118,8 @@ fn ask(connector: &Connector, address: &str) -> io::Result<Report> {
     let BytesFrame::Array(members) = client.ask(&["QUORATE", "MEMBERS"])? else {
         return Err(io::Error::other("it answers as no member does"));
     };
-    let has_catalog = get(&status, "catalog") == "yes";
+    // A release that is too old may not know the questions about shards.
+    let has_catalog = get(&status, "catalog") == "yes" && !is_too_old(&status);
     let shards = has_catalog.then(|| ShardReport::ask(&mut client, get(&status, "id")));
     Ok(Report {
         shards: shards.transpose()?,
@@ -129,7 +132,7 @@ fn ask(connector: &Connector, address: &str) -> io::Result<Report> {
 
 /// Refuses a report that names another cluster or history than one before it.
 fn same_cluster(report: Report, reports: &Reports) -> io::Result<Report> {
-    // An empty member knows neither yet, and an older version tells neither.
+    // An empty member knows neither yet.
     let history = |one: &Report| {
         one.status
             .get("history")
@@ -213,7 +216,7 @@ fn rows(reports: &Reports) -> Vec<Row> {
             })) => (
                 &address[..],
                 get(status, "role"),
-                version(status),
+                status.get("version").map_or("-", String::as_str),
                 health(status),
             ),
             _ if is_gone => (
@@ -240,22 +243,18 @@ fn rows(reports: &Reports) -> Vec<Row> {
     ids.into_iter().map(row).collect()
 }
 
-fn version(status: &Fields) -> &str {
-    match status.get("version") {
-        Some(version) => version,
-        None if status.contains_key("files_checked") => "0.1.1",
-        None => "0.1.0",
-    }
+/// Returns `true` if a member runs a release before 0.1.5.
+fn is_too_old(status: &Fields) -> bool {
+    let numbers = get(status, "version").split('.');
+    let numbers = numbers.map(|number| number.parse::<u32>().unwrap_or(0));
+    numbers.lt([0, 1, 5])
 }
 
 /// Returns health and next step that a member has answered.
 pub(super) fn health(status: &Fields) -> (&str, String) {
     let (health, next_step) = match get(status, "health") {
-        // Older versions do not judge themselves.
-        "" if get(status, "room") == "no" => ("disk full", "add space"),
-        "" if get(status, "state_differs").starts_with("since") => ("state differs", "see its log"),
-        "" if get(status, "leader") == "none" => ("no leader", "see its log"),
-        "" | "ok" => ("ok", ""),
+        _ if is_too_old(status) => ("too old", UPDATE),
+        "ok" => ("ok", ""),
         health => (health, get(status, "next_step")),
     };
     (health, next_step.to_owned())
@@ -289,4 +288,18 @@ pub(super) fn table<const N: usize>(head: [&str; N], rows: &[[String; N]]) -> St
         cells.join("  ").trim_end().to_owned() + "\n"
     };
     all().map(line).collect()
+}
+
+#[test]
+fn a_member_before_0_1_5_is_too_old() {
+    for (version, expected) in [
+        ("", "too old"),
+        ("0.1.4", "too old"),
+        ("0.1.5", "ok"),
+        (env!("CARGO_PKG_VERSION"), "ok"),
+    ] {
+        let status = [("version", version), ("health", "ok")];
+        let status = Fields::from(status.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        assert_eq!(health(&status).0, expected, "{version}");
+    }
 }

@@ -34,7 +34,7 @@ const GOALS: [&str; 4] = ["ABOUT", "GOAL", "LEVEL", "WHY"];
 pub(super) struct ShardReport {
     shards: Vec<Fields>,
     changes: Vec<Fields>,
-    /// Rows of `QUORATE HEALTH`. Older programs have none.
+    /// Rows of `QUORATE HEALTH`.
     findings: Vec<Fields>,
     /// Status of each of its shards, or the error that it has answered.
     own: BTreeMap<String, Result<Fields, String>>,
@@ -47,11 +47,7 @@ impl ShardReport {
     pub(super) fn ask(client: &mut Client, host: &str) -> io::Result<Self> {
         let shards = rows(&client.ask(&["QUORATE", "SHARDS"])?);
         let changes = rows(&client.ask(&["QUORATE", "CHANGES"])?);
-        let findings = match client.ask(&["QUORATE", "HEALTH"]) {
-            Ok(findings) => rows(&findings),
-            Err(error) if error.kind() == io::ErrorKind::Other => Vec::new(),
-            Err(error) => return Err(error),
-        };
+        let findings = rows(&client.ask(&["QUORATE", "HEALTH"])?);
         let mut own = BTreeMap::new();
         for shard in shards.iter().filter(|it| hosts(it).any(|id| id == host)) {
             let id = get(shard, "shard");
@@ -233,7 +229,7 @@ fn shard_row(shard: &Fields, best: &ShardReport, all: &ShardReports) -> [String;
 /// Returns the health and the next step of a shard that the view finds not to serve.
 fn outage_cells(finding: &Fields) -> (String, String) {
     match get(finding, "health") {
-        // Frozen slots and older programs have no words for this table.
+        // Frozen slots have no words for this table.
         "" => ("does not serve".to_owned(), BELOW.to_owned()),
         health => (health.to_owned(), get(finding, "next_step").to_owned()),
     }

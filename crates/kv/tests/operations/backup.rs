@@ -233,7 +233,7 @@ fn one_of_three_members_that_is_left_founds_a_new_cluster() {
     let said = succeed(&["recover", text(&left)]);
     assert!(said.contains("Without member 1, 2"), "{said}");
     assert!(said.contains("may be missing"), "{said}");
-    assert!(said.contains(" keys=1 data="), "as in 0.1.1: {said}");
+    assert!(said.contains(" keys=1 data="), "{said}");
     let last = field(&said, "last");
     let garbage = Some([7; 2000]);
     for (names, content) in [

@@ -65,7 +65,7 @@ fn data_sets_have_their_own_keys_events_and_ports_also_after_a_restart() {
     ports.sort_by_key(|address| port(address));
     let offset = port(&ports[1]) - port(&ports[0]);
     let member = alone(dir.path(), &["--client-addr", &ports[0]]);
-    // An order that is refused leaves the directory to older programs.
+    // An order that is refused makes no catalog.
     assert!(
         member
             .ask("QUORATE SHARD 0 SPLIT\n")

@@ -166,7 +166,7 @@ impl Basis {
         orders: &Orders<'_, M>,
         order: Option<ClusterOrder>,
     ) -> Result<Answer, Answer> {
-        // An order that is refused or has no effect must not make a catalog: older programs could not return.
+        // An order that is refused or has no effect must not make a catalog, which stays for good.
         let mut trial = Some(self.known.clone());
         if let Some(order) = order.clone() {
             ClusterCatalog::apply(&mut trial, Timestamp::ZERO, order).map_err(Answer::err)?;
@@ -253,7 +253,7 @@ impl Basis {
     }
 
     /// Makes the catalog or takes it over, if that is due. Returns the order in a version that all
-    /// members know, and `true` if older programs still have the catalog.
+    /// members know, and `true` if the catalog is still inherited, because a member is down.
     async fn take_over<M: Member>(
         &self,
         orders: &Orders<'_, M>,

@@ -87,8 +87,7 @@ impl ClusterHealth {
         }))
     }
 
-    /// Returns the view with the server's own findings. `None` while the catalog is that of an older
-    /// program.
+    /// Returns the view with the server's own findings. `None` until the catalog is taken over.
     pub(crate) fn merged(self) -> Option<Health> {
         Some(self.0).filter(|health| health.catalog.wanted_copies > 0)
     }

@@ -9,7 +9,7 @@ use super::status::{Fields, Status, joined, or, yes_no};
 use crate::KvStore;
 use crate::server::shard::address::{AnnouncedAddress, ClientAddress};
 
-/// End of the contact of a host whose cluster manages itself. No older program is a member of that.
+/// End of the contact of a host whose cluster manages itself.
 const MANAGED: &str = " managed";
 
 impl Status {
@@ -45,8 +45,7 @@ impl Status {
             ("address", or(address.as_ref(), "unknown")),
             ("link", link.to_owned()),
             ("priority", member.priority.to_string()),
-            ("auto_promotion", or(promotion.as_ref(), "none")),
-            ("wish", or(promotion, "none")),
+            ("auto_promotion", or(promotion, "none")),
             ("matched", or(matched, "none")),
             ("lag", or(matched.map(|at| self.lag(at)), "none")),
             ("silent_ms", or(silent, "none")),
@@ -98,7 +97,7 @@ pub(crate) async fn tell_client_address(
     is_managed: bool,
 ) {
     let alias = announced.map_or_default(ToString::to_string);
-    // Older programs read only the contact, and only if it is a socket address.
+    // The contact is always a socket address. A host name travels as the alias.
     let contact = alias.parse().unwrap_or(listening).to_string();
     let mark = if is_managed { MANAGED } else { "" };
     node.set_contact_with_alias(contact + mark, alias).await;

@@ -211,7 +211,7 @@ impl Status {
 
     /// Returns the fields that help to diagnose a problem.
     ///
-    /// `room`, `parcels_lost` and `hand_overs` are former names, which scripts may read.
+    /// `room`, `parcels_lost` and `hand_overs` repeat other fields. The manual shows them.
     fn details(&self) -> Fields {
         let status = &self.node;
         let CopyStatus {

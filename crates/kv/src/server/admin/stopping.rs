@@ -29,7 +29,7 @@ pub(super) async fn ok_to_stop(router: &Router<impl Shard>) -> Result<(), String
     let has_catalog = map.await.map(|map| map.is_stored);
     let has_reports = lock(&router.view.of_keeper).is_some();
     if has_catalog == Ok(true) {
-        let why = "older hosts do not report their shards: go by quorate-kv status";
+        let why = "the hosts do not report their shards yet: ask again, or go by quorate-kv status";
         let stopper = router.keeping.stopper.get().filter(|_| has_reports);
         return stopper.ok_or(why)?.ok_to_stop().await;
     }

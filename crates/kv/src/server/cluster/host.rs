@@ -154,7 +154,7 @@ impl ShardHost {
         }
     }
 
-    /// Waits until this host needs a keeper. Until then, older programs can use its directory.
+    /// Waits until this host needs a keeper.
     async fn await_cluster(&self, options: &ClusterOptions) {
         let (first, mut news) = (&self.router.first, self.router.news().subscribe());
         let (node, has_run) = (&first.member.node, Driver::<Shards>::has_run(&self.host));
@@ -425,7 +425,7 @@ impl Program for Shards {
 
     fn publish(driver: &mut Driver<Self>) {
         let this = Arc::clone(&driver.program.host);
-        // Older programs send no reports.
+        // Until an old catalog is taken over, the view of the first log stands in.
         let has_reports = !driver.keeper().catalog().is_inherited;
         *lock(&this.router.view.of_keeper) = has_reports.then(|| driver.keeper().view());
         let Some(known) = driver.catalog().cloned() else {

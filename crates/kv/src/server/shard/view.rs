@@ -17,7 +17,7 @@ use crate::server::support::lock;
 pub(crate) struct SharedView {
     own: NodeId,
     began: Instant,
-    /// `None` while no keeper runs, or older hosts send it no reports.
+    /// `None` while no keeper runs, or its catalog is not taken over yet.
     pub(crate) of_keeper: Mutex<Option<Arc<Health>>>,
     /// Stands in for the keeper's view.
     pub(crate) of_first_log: watch::Sender<Arc<Health>>,

@@ -285,7 +285,7 @@ async fn an_operator_lists_and_changes_members() {
     let mut client = Client::connect(&server).await;
     let members = client.ask("QUORATE MEMBERS").await;
     assert!(
-        members.starts_with("*1 *24 $2 id $1 1 $8 standing $5 voter"),
+        members.starts_with("*1 *22 $2 id $1 1 $8 standing $5 voter"),
         "{members}"
     );
     client
