@@ -9,7 +9,7 @@ mod settings;
 #[doc(hidden)]
 pub use flags::with_flags;
 pub use members::InitialMembers;
-pub use options::{Options, ProcessOptions, user_data};
+pub use options::{Options, ProcessOptions};
 pub use settings::{LogConfig, Settings};
 
 /// Error for invalid settings.

@@ -29,7 +29,7 @@ use super::settings::absurd;
     name = "quorate-kv",
     version,
     rename_all = "kebab-case",
-    after_help = "Other commands: quorate-kv cluster, status, ok-to-stop, backup, restore, load, recover, password. Each explains itself with --help."
+    after_help = "Other commands: quorate-kv status, ok-to-stop, backup, restore, load, recover, password. Each explains itself with --help."
 )]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Options {
@@ -210,10 +210,6 @@ pub struct ProcessOptions {
 const BUDGET_MIN: u64 = 160 << 20;
 
 /// Returns the directory in which programs keep the data of this user.
-pub fn user_data() -> Option<PathBuf> {
-    data_home(|name| std::env::var_os(name).map(PathBuf::from))
-}
-
 fn data_home(variable: impl Fn(&str) -> Option<PathBuf>) -> Option<PathBuf> {
     let home = || variable("HOME").map(|home| home.join(".local/share"));
     // The specification counts an empty or relative path as not set.

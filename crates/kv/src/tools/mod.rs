@@ -9,7 +9,6 @@ mod arguments;
 mod backup;
 mod backup_cluster;
 mod client;
-mod cluster;
 mod fetch;
 mod file;
 mod hosts;
@@ -45,7 +44,6 @@ pub(crate) fn run() -> Option<Result<(), End>> {
     let words = || std::env::args_os().skip(1);
     let done = match name.to_str()? {
         "backup" => backup::run(words()),
-        "cluster" => cluster::run(words()),
         // Its flags for TLS are those of a client, and not those of a member.
         "restore" if words().any(|word| word == "--all") => restore_cluster::run(words()),
         "restore" => restore::run(words()),

@@ -1,6 +1,6 @@
 //! The binary as an operator meets it: its one line, its signals, its exit codes.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
@@ -210,34 +210,4 @@ fn an_address_that_is_taken_is_refused() {
         assert_eq!(code, 69, "{said}");
         assert!(said.contains(&taken), "{said}");
     }
-}
-
-#[test]
-fn one_command_starts_three_members() {
-    let dir = tempfile::tempdir().unwrap();
-    // Below the ports that the system gives to others.
-    let port = 21_000 + std::process::id() % 300 * 3;
-    let data = dir.path().to_str().unwrap();
-    let words = ["cluster", "--data", data, "--port", &port.to_string()];
-    let mut cluster = Member::spawn(&mut command(NEW, &words));
-    let mut lines = BufReader::new(cluster.child.stdout.take().unwrap()).lines();
-    let addresses: Vec<_> = (0..3)
-        .map(|at| {
-            let line = lines.next().unwrap().unwrap();
-            let told = format!("redis-cli -p {} ", port + at);
-            assert!(line.contains(&told), "{line}");
-            format!("127.0.0.1:{}", port + at)
-        })
-        .collect();
-    for (address, request) in addresses.into_iter().zip(["SET a 1", "INCR a", "INCR a"]) {
-        cluster.client = address;
-        let answer = cluster.ask(&format!("{request}\n"));
-        assert!(
-            ["+OK", ":2", ":3"]
-                .iter()
-                .any(|good| answer.starts_with(good)),
-            "{answer}"
-        );
-    }
-    cluster.stop();
 }
