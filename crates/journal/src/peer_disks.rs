@@ -12,7 +12,7 @@ use crate::checksummed_file::{ChecksummedFile, Format};
 use crate::format::{Owner, Reader, VERSION, Writer};
 use crate::{Disk, JournalError};
 
-/// Maximum number of recorded members. Further ones are refused.
+/// Largest number of members that the file can hold.
 const MEMBERS_MAX: usize = 4096;
 /// Size of the entry of a member, in bytes.
 const ENTRY: usize = 16;
@@ -30,21 +30,6 @@ pub(crate) static PEERS: Format = Format {
 pub struct PeerDisks<D: Disk> {
     file: ChecksummedFile<D>,
     known: BTreeMap<NodeId, Incarnation>,
-}
-
-/// Former name of [`PeerDisks`].
-#[deprecated(note = "renamed to `PeerDisks`")]
-pub type PeerBook<D> = PeerDisks<D>;
-
-/// Result of [`PeerDisks::check`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PeerDiskCheck {
-    /// The member has the recorded disk. The record is durable.
-    Same,
-    /// The member had this other disk before.
-    Other(Incarnation),
-    /// The disk id cannot be recorded: the disk is full, or there are too many members.
-    NoRoom,
 }
 
 impl<D: Disk> PeerDisks<D> {
@@ -80,53 +65,19 @@ impl<D: Disk> PeerDisks<D> {
         known.map(|(id, incarnation)| (*id, *incarnation))
     }
 
-    /// Compares the disk id of a member with the record, and records that of a new member durably.
+    /// Records the disk id of a member durably, whichever it had before. Returns `false` if the
+    /// disk is full.
     ///
     /// # Errors
     /// [`JournalError`] if the disk failed. The member has to stop.
-    pub fn check(
-        &mut self,
-        id: NodeId,
-        incarnation: Incarnation,
-    ) -> Result<PeerDiskCheck, JournalError> {
-        match self.known(id) {
-            Some(known) if known == incarnation => return Ok(PeerDiskCheck::Same),
-            Some(known) => return Ok(PeerDiskCheck::Other(known)),
-            None if self.known.len() >= MEMBERS_MAX => return Ok(PeerDiskCheck::NoRoom),
-            None => {}
-        }
-        self.replace(id, incarnation)
-    }
-
-    /// Records the disk id of a member durably, whichever it had before. Returns [`PeerDiskCheck::NoRoom`] if the disk is full.
-    ///
-    /// # Errors
-    /// [`JournalError`] if the disk failed. The member has to stop.
-    pub fn replace(
-        &mut self,
-        id: NodeId,
-        incarnation: Incarnation,
-    ) -> Result<PeerDiskCheck, JournalError> {
+    pub fn replace(&mut self, id: NodeId, incarnation: Incarnation) -> Result<bool, JournalError> {
         let mut known = self.known.clone();
         known.insert(id, incarnation);
         if !self.file.replace(&encode(&known))? {
-            return Ok(PeerDiskCheck::NoRoom);
+            return Ok(false);
         }
         self.known = known;
-        Ok(PeerDiskCheck::Same)
-    }
-
-    /// Former name of [`PeerDisks::check`].
-    ///
-    /// # Errors
-    /// As there.
-    #[deprecated(note = "renamed to `check`")]
-    pub fn meet(
-        &mut self,
-        id: NodeId,
-        incarnation: Incarnation,
-    ) -> Result<PeerDiskCheck, JournalError> {
-        self.check(id, incarnation)
+        Ok(true)
     }
 }
 
@@ -157,31 +108,30 @@ mod tests {
     }
 
     #[test]
-    fn who_was_met_is_remembered_over_a_loss_of_power_and_another_disk_is_noticed() {
+    fn the_last_disk_of_each_member_outlasts_a_loss_of_power() {
         let disk = MemDisk::new();
         let mut disks = open(&disk).expect("empty");
         assert_eq!(disks.known(NodeId(4)), None);
-        for (id, incarnation) in [(4, 40), (5, 50), (4, 40)] {
-            let met = disks.check(NodeId(id), Incarnation(incarnation));
-            assert_eq!(met.expect("the disk works"), PeerDiskCheck::Same);
+        for (id, incarnation) in [(4, 40), (5, 50), (4, 41)] {
+            let recorded = disks.replace(NodeId(id), Incarnation(incarnation));
+            assert!(recorded.expect("the disk works"));
         }
         disk.power_loss(|| false);
-        let mut disks = open(&disk).expect("whole");
+        let disks = open(&disk).expect("whole");
         assert_eq!(disks.known(NodeId(5)), Some(Incarnation(50)));
-        let met = disks.check(NodeId(4), Incarnation(41)).expect("as before");
-        assert_eq!(met, PeerDiskCheck::Other(Incarnation(40)));
+        assert_eq!(disks.known(NodeId(4)), Some(Incarnation(41)));
     }
 
     #[test]
     fn a_crash_at_any_call_leaves_the_old_book_or_the_new_one() {
         let disk = MemDisk::new();
         let mut disks = open(&disk).expect("empty");
-        disks.check(NodeId(4), Incarnation(40)).expect("works");
+        disks.replace(NodeId(4), Incarnation(40)).expect("works");
         for calls in 1.. {
             let spoilt = disk.fork();
             let mut disks = open(&spoilt).expect("whole");
             spoilt.fail_call(calls, crate::DiskFault::Crash);
-            let met = disks.check(NodeId(5), Incarnation(50));
+            let met = disks.replace(NodeId(5), Incarnation(50));
             spoilt.power_loss(|| calls % 2 == 0);
             let found = open(&spoilt).expect("old or new");
             assert_eq!(found.known(NodeId(4)), Some(Incarnation(40)));
@@ -197,7 +147,7 @@ mod tests {
     fn damage_and_the_book_of_another_are_refused() {
         let disk = MemDisk::new();
         let mut disks = open(&disk).expect("empty");
-        disks.check(NodeId(4), Incarnation(40)).expect("works");
+        disks.replace(NodeId(4), Incarnation(40)).expect("works");
         let other = PeerDisks::open(disk.clone(), ClusterId(1), NodeId(2), Incarnation(9));
         assert!(matches!(other, Err(JournalError::Corrupt { .. })));
         let bytes = disk.contents(PEERS.name).expect("written").len() as u64;
@@ -213,8 +163,8 @@ mod tests {
     fn the_format_is_the_documented_one() {
         let disk = MemDisk::new();
         let mut disks = open(&disk).expect("empty");
-        disks.check(NodeId(4), Incarnation(40)).expect("works");
-        disks.check(NodeId(5), Incarnation(50)).expect("works");
+        disks.replace(NodeId(4), Incarnation(40)).expect("works");
+        disks.replace(NodeId(5), Incarnation(50)).expect("works");
         let bytes = disk.contents(PEERS.name).expect("written");
         let hex: Vec<_> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex.concat(), GOLDEN);

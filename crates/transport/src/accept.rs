@@ -9,18 +9,15 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::active_connections::Activation;
-use crate::blocking::spawn_blocking;
 use crate::credentials::{self, Trust};
 use crate::error::{HandshakeError, LinkError, Refusal};
 use crate::events::TransportEvent;
 use crate::frame::Lane;
 use crate::handshake::{Hello, listen, refuse, welcome};
-use crate::introduction::{self, accept_introduction};
 use crate::network::Listener;
 #[cfg(feature = "tls")]
 use crate::network::Network;
 use crate::peer::Peer;
-use crate::peer_verifier::PeerRefused;
 use crate::reader::Reader;
 use crate::shared::Shared;
 use crate::sync::lock;
@@ -165,16 +162,7 @@ async fn receive(shared: &Arc<Shared>, wire: &mut Wire) -> Result<AcceptedPeer, 
     let (hello, version, address) = heard?;
     let address = reachable(address, &remote);
     let mut stream = wire.joined();
-    if let Err(error) = shared.check_version(version) {
-        refuse(&mut stream, &hello, config, Refusal::Version).await?;
-        return Err(error);
-    }
-    let mut trust = None;
-    if version >= credentials::SINCE {
-        trust = Some(credentials::accept(&mut stream, &hello, &address, shared, version).await?);
-    } else if version >= introduction::SINCE {
-        accept_introduction(&mut stream, &hello, shared, version).await?;
-    }
+    let trust = credentials::accept(&mut stream, &hello, &address, shared, version).await?;
     let guard = match shared.peer_or_stranger(hello.from, &address) {
         Ok(peer) => PeerGuard {
             shared: Arc::clone(shared),
@@ -185,14 +173,6 @@ async fn receive(shared: &Arc<Shared>, wire: &mut Wire) -> Result<AcceptedPeer, 
             return Err(error);
         }
     };
-    if trust.is_none()
-        && let Err(denial) = admit(shared, &hello).await
-    {
-        let (refusal, error) = shared.denied(hello.incarnation, denial);
-        refuse(&mut stream, &hello, config, refusal).await?;
-        return Err(error);
-    }
-    let trust = trust.unwrap_or_else(|| shared.trust_older(hello.from));
     let admitted = lock(&guard.peer.connections).admit(&hello, &guard.peer.gone);
     let activation = match admitted {
         Ok(activation) => activation,
@@ -215,22 +195,6 @@ async fn receive(shared: &Arc<Shared>, wire: &mut Wire) -> Result<AcceptedPeer, 
         activation,
         trust,
     })
-}
-
-/// Asks the verifier to accept the peer, and to record its disk id.
-async fn admit(shared: &Arc<Shared>, hello: &Hello) -> Result<(), PeerRefused> {
-    let shared = Arc::clone(shared);
-    let (from, incarnation) = (hello.from, hello.incarnation);
-    let asked = spawn_blocking(move || {
-        let is_recorded = shared.verifier.credentials().is_none_or(|verifier| {
-            let check = || verifier.check_older(from, incarnation);
-            shared.verify(Some(from), check).is_some()
-        });
-        shared.verifier.admit(from, incarnation)?;
-        is_recorded.then_some(()).ok_or(PeerRefused::Unable)
-    });
-    // After a panic, or at the end of the runtime, nothing was recorded.
-    asked.await.unwrap_or(Err(PeerRefused::Unable))
 }
 
 /// Returns the address to dial for a peer that announces `address` and connects from `remote`.

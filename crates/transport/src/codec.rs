@@ -122,7 +122,7 @@ impl FrameDecoder {
         let most = match kind {
             KIND_PAYLOAD => self.most,
             KIND_BEAT => 0,
-            KIND_CREDENTIALS if version >= credentials::SINCE => credentials::BYTES_MAX,
+            KIND_CREDENTIALS => credentials::BYTES_MAX,
             other => return Err(FrameError::Kind(other)),
         };
         let length = number(0);

@@ -10,11 +10,8 @@ use crate::frame::Lane;
 use crate::network::Network;
 
 /// Wire versions that this program supports.
-///
-/// From version 2 on, messages may carry facts about their sender ([`SenderInfo`](quorate_core::SenderInfo)). Version 3
-/// is offered only with a [`CredentialVerifier`](crate::CredentialVerifier).
 pub const VERSIONS: Versions = Versions {
-    oldest: 1,
+    oldest: 3,
     newest: 3,
 };
 
@@ -26,7 +23,8 @@ pub(crate) const ADDRESS_MAX: usize = 256;
 /// The defaults of [`TransportConfig::new`] fit a cluster in one region.
 #[derive(Clone, Debug)]
 pub struct TransportConfig {
-    /// Cluster id. Connections from other clusters are refused.
+    /// Cluster id. Connections from other clusters are refused, unless a
+    /// [`CredentialVerifier`](crate::CredentialVerifier) decides.
     pub cluster: ClusterId,
     /// Id of this member.
     pub node: NodeId,
@@ -61,10 +59,6 @@ pub struct TransportConfig {
     /// Seed for the random pauses before reconnects, and for injected faults.
     pub seed: u64,
 }
-
-/// Former name of [`TransportConfig`].
-#[deprecated(note = "renamed to `TransportConfig`")]
-pub type Config = TransportConfig;
 
 impl TransportConfig {
     /// Creates the settings of `node` in `cluster` with default values. Disk id and start number are 1.

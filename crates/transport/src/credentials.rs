@@ -1,5 +1,5 @@
-//! Credentials that members of wire version 3 show each other: in the handshake, and again in a
-//! frame of their own whenever they change.
+//! Credentials that members show each other: in the handshake, and again in a frame of their own
+//! whenever they change.
 //!
 //! ```text
 //!   0  length  4   at most 256 KiB
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use quorate_core::{Incarnation, Life, NodeId};
+use quorate_core::{Life, NodeId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 
@@ -19,13 +19,11 @@ use crate::blocking::spawn_blocking;
 use crate::error::{HandshakeError, Refusal};
 use crate::frame::Lane;
 use crate::handshake::{Hello, hear_answer, refuse, welcome};
-use crate::peer_verifier::{CredentialVerifier, Encounter, PeerRefused, Verdict};
 use crate::shared::Shared;
 use crate::sync::lock;
+use crate::verifier::{Encounter, Verdict};
 use crate::wire::send;
 
-/// First wire version with credentials.
-pub(crate) const SINCE: u8 = 3;
 /// Largest credentials, in bytes.
 pub(crate) const BYTES_MAX: u32 = 256 << 10;
 /// Error of a connection that a verifier has refused. The verifier logs the reason.
@@ -50,7 +48,6 @@ struct State {
 }
 
 /// Permission for a connection, until the verifier withdraws it.
-#[derive(Clone, Default)]
 pub(crate) struct Trust {
     pub(crate) withdrawn: CancellationToken,
     /// Number of changes in the credentials that the peer has got.
@@ -96,27 +93,6 @@ impl Shared {
         accepted.map(|id| state.trust.entry(id).or_default().clone())
     }
 
-    /// Returns the refusal for a peer of an earlier wire version, and the error for this side.
-    pub(crate) fn denied(&self, disk: Incarnation, why: PeerRefused) -> (Refusal, HandshakeError) {
-        // A verifier of credentials has other reasons than a full disk, and logs them itself.
-        if why == PeerRefused::Unable && self.verifier.credentials().is_some() {
-            return (Refusal::Unable, REFUSED);
-        }
-        HandshakeError::denied(disk, why)
-    }
-
-    /// Returns the permission for a peer of an earlier wire version.
-    pub(crate) fn trust_older(&self, id: NodeId) -> Trust {
-        if self.verifier.credentials().is_none() {
-            return Trust::default();
-        }
-        let mut state = lock(&self.renewals.state);
-        Trust {
-            withdrawn: state.trust.entry(id).or_default().clone(),
-            shown: 0,
-        }
-    }
-
     /// Calls `open` unless `trust` is withdrawn. It gets the credentials, if they have changed since
     /// the handshake, and has to queue them before any other frame.
     pub(crate) fn open_trusted(&self, trust: &Trust, open: impl FnOnce(Option<&Bytes>)) -> bool {
@@ -133,11 +109,6 @@ impl Shared {
         self.peer(id)?.lane(Lane::Control).incoming.life()
     }
 
-    fn credential_verifier(&self) -> &dyn CredentialVerifier {
-        let verifier = self.verifier.credentials();
-        verifier.expect("without one, the wire version is not offered")
-    }
-
     /// Passes the credentials of a peer to the verifier. Returns the token if it accepts them.
     /// `address` is that of the peer, during a handshake.
     pub(crate) async fn check_credentials(
@@ -151,10 +122,9 @@ impl Shared {
         let address = address.map(str::to_owned);
         let checked = spawn_blocking(move || {
             let _entered = this.span.enter();
-            let verifier = this.credential_verifier();
             this.verify(Some(id), || {
                 let answering = this.answering(id);
-                let verdict = verifier.check(
+                let verdict = this.verifier.check(
                     Encounter {
                         id,
                         life,
@@ -183,10 +153,10 @@ impl Shared {
         let this = Arc::clone(self);
         let own = spawn_blocking(move || {
             let _call = lock(&this.renewals.call);
-            let own = this.credential_verifier().show(this.answering(id));
+            let own = this.verifier.show(this.answering(id));
             (own, lock(&this.renewals.state).count)
         });
-        let (own, count) = own.await.map_err(|_| HandshakeError::Unable)?;
+        let (own, count) = own.await.map_err(|_| HandshakeError::NoCredentials)?;
         send(stream, &seal(&own)).await?;
         Ok(count)
     }

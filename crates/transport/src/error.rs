@@ -3,11 +3,13 @@
 use std::io;
 use std::time::Duration;
 
-use quorate_core::{ClusterId, Incarnation, Life, NodeId};
+use quorate_core::{Incarnation, Life, NodeId};
 
 use crate::codec::{DecodeError, FrameError};
-use crate::config::{ConfigError, Versions};
-use crate::peer_verifier::PeerRefused;
+use crate::config::{ConfigError, VERSIONS, Versions};
+
+/// Steps for a peer whose wire versions are too old. Release 0.1.5 speaks those, and version 3.
+const UPDATE: &str = "update it to 0.1.5 first, or stop all hosts and update them together";
 
 /// Error that prevented the start of a transport.
 #[derive(Debug, thiserror::Error)]
@@ -70,12 +72,6 @@ pub enum HandshakeError {
     /// The answer belongs to another handshake.
     #[error("answer to another hello")]
     Answer,
-    /// The peer belongs to another cluster.
-    #[error("member of cluster {theirs}")]
-    WrongCluster {
-        /// Cluster of the peer.
-        theirs: ClusterId,
-    },
     /// Another member uses this address.
     #[error("expected member {wanted}, found member {found}")]
     WrongMember {
@@ -89,11 +85,14 @@ pub enum HandshakeError {
     UnknownMember(NodeId),
     /// There is no common wire version.
     #[error(
-        "speaks wire versions {}..={}, of which this member accepts none: install the same version of the program on both",
+        "member {peer} speaks wire versions {}..={}, of which this member accepts none: {}",
         theirs.oldest,
-        theirs.newest
+        theirs.newest,
+        advice(*theirs)
     )]
     Version {
+        /// Id of the peer.
+        peer: NodeId,
         /// Versions of the peer.
         theirs: Versions,
     },
@@ -119,17 +118,9 @@ pub enum HandshakeError {
         /// Disk id known for this run.
         known: Incarnation,
     },
-    /// The member had another disk before, so this one may lack its votes and acknowledgements.
-    #[error("it has disk {theirs}, but had disk {known} before")]
-    OtherDisk {
-        /// Disk id of the peer.
-        theirs: Incarnation,
-        /// Disk id that it had before.
-        known: Incarnation,
-    },
-    /// The disk id of the peer cannot be recorded.
-    #[error("its disk id cannot be recorded")]
-    Unable,
+    /// The verifier has panicked, or the runtime is ending.
+    #[error("this member cannot show its credentials")]
+    NoCredentials,
     /// The handshake took longer than `handshake_timeout`.
     #[error("not finished in time")]
     Timeout,
@@ -137,7 +128,7 @@ pub enum HandshakeError {
     #[error("closed in favour of newer connections")]
     Crowded,
     /// The peer refused.
-    #[error("refused: {0:?}")]
+    #[error("refused: {}", .0.describe())]
     Refused(Refusal),
     /// The socket failed or was closed.
     #[error("{0}")]
@@ -146,6 +137,15 @@ pub enum HandshakeError {
     #[cfg(feature = "tls")]
     #[error("TLS: {0}")]
     Tls(String),
+}
+
+/// Returns what to do about a peer that speaks only `theirs`.
+const fn advice(theirs: Versions) -> &'static str {
+    if theirs.newest < VERSIONS.oldest {
+        UPDATE
+    } else {
+        "install the same version of the program on both"
+    }
 }
 
 impl HandshakeError {
@@ -158,16 +158,6 @@ impl HandshakeError {
         }
         let _ = bytes;
         Self::NotQuorate
-    }
-
-    /// Returns the refusal that the peer gets, and the error for this side.
-    pub(crate) const fn denied(theirs: Incarnation, denial: PeerRefused) -> (Refusal, Self) {
-        match denial {
-            PeerRefused::OtherDisk { known } => {
-                (Refusal::OtherDisk, Self::OtherDisk { theirs, known })
-            }
-            PeerRefused::Unable => (Refusal::Unable, Self::Unable),
-        }
     }
 }
 
@@ -192,11 +182,11 @@ impl From<crate::tls::TlsFailure> for HandshakeError {
 }
 
 /// Reason for a refusal, as encoded in the answer.
+///
+/// The numbers 1, 9 and 10 are reserved, because wire versions 1 and 2 gave them a meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Refusal {
-    /// See [`HandshakeError::WrongCluster`].
-    WrongCluster = 1,
     /// See [`HandshakeError::WrongMember`].
     WrongMember = 2,
     /// See [`HandshakeError::UnknownMember`].
@@ -211,18 +201,23 @@ pub enum Refusal {
     Overtaken = 7,
     /// See [`HandshakeError::Twin`].
     Twin = 8,
-    /// See [`HandshakeError::OtherDisk`].
-    OtherDisk = 9,
-    /// See [`HandshakeError::Unable`].
-    Unable = 10,
-    /// A reason that this version does not know.
+    /// The verifier has refused the credentials, or this version does not know the reason.
     Other = 255,
 }
 
 impl Refusal {
+    fn describe(self) -> String {
+        match self {
+            // A refusal does not say which versions the peer speaks.
+            Self::Version => {
+                format!("no common wire version. If the peer is older than 0.1.5, {UPDATE}")
+            }
+            other => format!("{other:?}"),
+        }
+    }
+
     pub(crate) const fn from_byte(byte: u8) -> Self {
         match byte {
-            1 => Self::WrongCluster,
             2 => Self::WrongMember,
             3 => Self::UnknownMember,
             4 => Self::Version,
@@ -230,8 +225,6 @@ impl Refusal {
             6 => Self::PastLife,
             7 => Self::Overtaken,
             8 => Self::Twin,
-            9 => Self::OtherDisk,
-            10 => Self::Unable,
             _ => Self::Other,
         }
     }

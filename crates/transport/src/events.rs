@@ -23,12 +23,8 @@ pub enum TransportEvent {
     AcceptFailed,
     /// A handshake was invalid, damaged or interrupted.
     BadHandshake,
-    /// A handshake came from another cluster.
-    WrongCluster,
     /// A handshake named the wrong member, an unknown one or this member itself, or two disks claimed the same run.
     WrongMember,
-    /// A handshake came from a member that had another disk before.
-    OtherDisk,
     /// A handshake offered no common wire version.
     WrongVersion,
     /// A handshake came from an earlier run, or from an older connection than the active one.
@@ -37,7 +33,7 @@ pub enum TransportEvent {
     SlowHandshake,
     /// A pending handshake was closed in favour of newer ones.
     Crowded,
-    /// The peer refused the handshake, or its disk id could not be recorded.
+    /// The peer refused the handshake, or the verifier refused the peer.
     Refused,
     /// The received data was no valid frame for this connection.
     BadFrame,
@@ -55,15 +51,13 @@ pub enum TransportEvent {
 
 impl TransportEvent {
     /// All kinds of events.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 17] = [
         Self::Connected,
         Self::Welcomed,
         Self::DialFailed,
         Self::AcceptFailed,
         Self::BadHandshake,
-        Self::WrongCluster,
         Self::WrongMember,
-        Self::OtherDisk,
         Self::WrongVersion,
         Self::PastLife,
         Self::SlowHandshake,
@@ -101,17 +95,15 @@ impl TransportEvent {
             | HandshakeError::Io(_) => Self::BadHandshake,
             #[cfg(feature = "tls")]
             HandshakeError::Tls(_) => Self::BadHandshake,
-            HandshakeError::WrongCluster { .. } => Self::WrongCluster,
             HandshakeError::WrongMember { .. }
             | HandshakeError::UnknownMember(_)
             | HandshakeError::Myself
             | HandshakeError::Twin { .. } => Self::WrongMember,
-            HandshakeError::OtherDisk { .. } => Self::OtherDisk,
             HandshakeError::Version { .. } => Self::WrongVersion,
             HandshakeError::PastLife { .. } | HandshakeError::Overtaken => Self::PastLife,
             HandshakeError::Timeout => Self::SlowHandshake,
             HandshakeError::Crowded => Self::Crowded,
-            HandshakeError::Refused(_) | HandshakeError::Unable => Self::Refused,
+            HandshakeError::Refused(_) | HandshakeError::NoCredentials => Self::Refused,
         }
     }
 }

@@ -39,10 +39,6 @@ pub struct LinkFault {
     pub hold: bool,
 }
 
-/// Former name of [`LinkFault`].
-#[deprecated(note = "renamed to `LinkFault`")]
-pub type Fault = LinkFault;
-
 impl LinkFault {
     /// Creates a fault that loses all payloads.
     pub fn cut() -> Self {

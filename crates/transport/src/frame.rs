@@ -51,7 +51,7 @@ pub struct ConnectionId(pub(crate) u64);
 
 impl ConnectionId {
     /// Returns the wire version of the connection, or 0 if there was none yet.
-    pub const fn version(self) -> u8 {
+    pub(crate) const fn version(self) -> u8 {
         self.0 as u8
     }
 

@@ -23,7 +23,6 @@ use quorate_core::{ClusterId, Incarnation, Life, NodeId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::config::{ADDRESS_MAX, TransportConfig, Versions};
-use crate::credentials;
 use crate::error::{HandshakeError, Refusal};
 use crate::frame::Lane;
 use crate::wire::send;
@@ -163,11 +162,6 @@ where
     if verdict != 0 {
         return Err(HandshakeError::Refused(Refusal::from_byte(verdict)));
     }
-    if answer.cluster != hello.cluster && answer.versions.newest < credentials::SINCE {
-        return Err(HandshakeError::WrongCluster {
-            theirs: answer.cluster,
-        });
-    }
     if answer.from != hello.to || answer.to != hello.from {
         return Err(HandshakeError::WrongMember {
             wanted: hello.to,
@@ -179,6 +173,7 @@ where
     }
     let version = config.versions.agree(answer.versions);
     let version = version.ok_or(HandshakeError::Version {
+        peer: answer.from,
         theirs: answer.versions,
     })?;
     Ok((version, answer))
@@ -225,15 +220,7 @@ where
 }
 
 fn judge(hello: &Hello, config: &TransportConfig) -> Result<u8, (Refusal, HandshakeError)> {
-    let version = config.versions.agree(hello.versions);
-    // Credentials name the cluster, whose number an empty member may not know yet.
-    let has_credentials = version.is_some_and(|version| version >= credentials::SINCE);
-    if hello.cluster != config.cluster && !has_credentials {
-        let error = HandshakeError::WrongCluster {
-            theirs: hello.cluster,
-        };
-        return Err((Refusal::WrongCluster, error));
-    }
+    // The verifier compares the clusters, because an empty member may not know its number yet.
     if hello.to != config.node {
         let error = HandshakeError::WrongMember {
             wanted: hello.to,
@@ -244,9 +231,10 @@ fn judge(hello: &Hello, config: &TransportConfig) -> Result<u8, (Refusal, Handsh
     if hello.from == config.node {
         return Err((Refusal::Myself, HandshakeError::Myself));
     }
-    version.ok_or((
+    config.versions.agree(hello.versions).ok_or((
         Refusal::Version,
         HandshakeError::Version {
+            peer: hello.from,
             theirs: hello.versions,
         },
     ))

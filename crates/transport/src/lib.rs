@@ -48,7 +48,8 @@
 //! - **No copies of large payloads.** They are written from, and read into, shared buffers. Small frames are combined
 //!   into few system calls.
 //! - **Low latency.** [`Transport::send`] writes a small frame itself if the lane is idle.
-//! - **Disk ids.** A [`PeerVerifier`] can refuse a peer that comes back without its disk.
+//! - **Credentials.** A [`CredentialVerifier`] can refuse a peer, for example one that comes back
+//!   without its disk.
 //! - **Unlisted peers.** Up to [`TransportConfig::strangers_max`] members of the cluster may connect without being
 //!   among the peers.
 //! - **Restarts.** No frame from an earlier run of a peer is delivered after one from a later run ([`Received::life`]).
@@ -81,14 +82,12 @@ mod faults;
 mod frame;
 mod handshake;
 mod incoming;
-mod introduction;
 mod link;
 mod memory;
 mod names;
 mod network;
 mod outbox;
 mod peer;
-mod peer_verifier;
 mod peers;
 mod port;
 mod reader;
@@ -107,19 +106,9 @@ mod sync;
 #[cfg(feature = "tls")]
 mod tls;
 mod transport;
+mod verifier;
 mod wire;
 
-#[allow(deprecated, reason = "former names")]
-pub use self::{
-    config::Config,
-    faults::Fault,
-    peer::{EndStatus, LinkStatus},
-};
-#[doc(no_inline)]
-pub use self::{
-    events::TransportEvent as Event, faults::TrafficDirection as Direction,
-    peer_verifier::PeerRefused as Denial, peer_verifier::PeerVerifier as Doorkeeper,
-};
 #[doc(hidden)]
 pub use calls::{Caller, ChannelDialler, ClientListener, IncomingCall};
 pub use channel::{ChannelReader, ChannelWriter, channel};
@@ -137,9 +126,6 @@ pub use memory::MemoryNetwork;
 pub use names::{Resolver, check_loopback};
 pub use network::Network;
 pub use peer::{ConnectionStatus, LaneStatus};
-pub use peer_verifier::{
-    CredentialVerifier, Encounter, Introduction, PeerRefused, PeerVerifier, Verdict,
-};
 pub use port::{Dialer, Port, PortUser};
 #[cfg(feature = "tls")]
 pub use reload::Expiry;
@@ -150,6 +136,7 @@ pub use sink::Sink;
 #[cfg(feature = "tls")]
 pub use tls::{PeerTls, ServerTls, TlsError, TlsFiles, client_config};
 pub use transport::Transport;
+pub use verifier::{CredentialVerifier, Encounter, Verdict};
 
 // The example in the README runs as a doctest.
 #[cfg(doctest)]

@@ -16,12 +16,11 @@ use crate::addresses::Addresses;
 use crate::codec::{Arrived, FrameDecoder};
 use crate::config::Timing;
 use crate::credentials::{self, Trust};
-use crate::error::{HandshakeError, LinkError, Refusal};
+use crate::error::{HandshakeError, LinkError};
 use crate::events::TransportEvent;
 use crate::faults::TrafficDirection;
 use crate::frame::Lane;
 use crate::handshake::{Hello, greet};
-use crate::introduction::{self, introduce};
 use crate::names::Resolver;
 #[cfg(feature = "tls")]
 use crate::network::Network;
@@ -233,31 +232,11 @@ async fn establish(
         let mut stream = wire.joined();
         let config = &shared.config;
         let (version, answer) = greet(&mut stream, &hello, &config.advertise, config).await?;
-        shared.check_version(version)?;
-        if version >= credentials::SINCE {
-            let trust = credentials::dial(&mut stream, (&hello, &answer), address, shared).await?;
-            return Ok((version, answer, Some(trust)));
-        }
-        if version >= introduction::SINCE {
-            introduce(&mut stream, &hello, shared).await?;
-        }
-        Ok((version, answer, None))
+        let trust = credentials::dial(&mut stream, (&hello, &answer), address, shared).await?;
+        Ok::<_, HandshakeError>((version, answer, trust))
     };
     let greeted = timeout(timing.handshake_timeout, greeting).await;
-    let greeted = greeted.map_err(|_| HandshakeError::Timeout)?;
-    if let Err(HandshakeError::Refused(Refusal::OtherDisk)) = greeted {
-        shared.verifier.on_disowned(peer.id);
-    }
-    let (version, answer, trust) = greeted?;
-    let trust = if let Some(trust) = trust {
-        trust
-    } else {
-        // Taken first, so that a withdrawal after the check ends this connection.
-        let trust = shared.trust_older(peer.id);
-        let recognised = shared.verifier.recognise(peer.id, answer.incarnation);
-        recognised.map_err(|denial| shared.denied(answer.incarnation, denial).1)?;
-        trust
-    };
+    let (version, answer, trust) = greeted.map_err(|_| HandshakeError::Timeout)??;
     Ok(Established {
         wire,
         version,
@@ -271,7 +250,6 @@ struct Connection<'a> {
     shared: &'a Shared,
     peer: &'a Peer,
     outbox: &'a Outbox,
-    version: u8,
     read: ReadHalf,
     decoder: FrameDecoder,
     buffer: BytesMut,
@@ -287,7 +265,6 @@ impl<'a> Connection<'a> {
             shared,
             peer,
             outbox: &peer.lane(lane).outbox,
-            version,
             read,
             decoder: FrameDecoder::new(version, lane, 0),
             buffer: BytesMut::with_capacity(256),
@@ -345,7 +322,6 @@ impl<'a> Connection<'a> {
     }
 
     fn on_tick(&mut self) -> Result<(), LinkError> {
-        self.shared.check_version(self.version)?;
         let timing = &self.shared.config.timing;
         if self.heard.elapsed() >= timing.silence_max {
             return Err(LinkError::Silent(timing.silence_max));

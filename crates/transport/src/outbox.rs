@@ -19,7 +19,6 @@ use tokio::time::Instant;
 
 use crate::codec::HEADER_BYTES;
 use crate::config::LaneLimits;
-use crate::credentials;
 use crate::direct_delivery::DirectDelivery;
 use crate::error::SendError;
 use crate::faults::{Arrivals, Passage, Shaper};
@@ -117,9 +116,6 @@ impl Queue {
     /// Appends credentials, past all limits and injected faults: later frames rely on them.
     fn pipe_credentials(&mut self, lane: Lane, bytes: &[u8]) {
         let version = self.connection.version();
-        if version < credentials::SINCE {
-            return;
-        }
         self.segments.push_credentials(version, lane, bytes);
         self.tally.bytes_waiting += HEADER_BYTES + bytes.len();
         if let Some(direct_delivery) = &self.direct_delivery {

@@ -230,11 +230,3 @@ pub struct ConnectionStatus {
     /// Reason for the end of the last connection, or for the failure of the last attempt.
     pub last_error: Option<LinkError>,
 }
-
-/// Former name of [`LaneStatus`].
-#[deprecated(note = "renamed to `LaneStatus`")]
-pub type LinkStatus = LaneStatus;
-
-/// Former name of [`ConnectionStatus`].
-#[deprecated(note = "renamed to `ConnectionStatus`")]
-pub type EndStatus = ConnectionStatus;

@@ -20,7 +20,7 @@ use crate::names::Resolver;
 use crate::network::Listener;
 use crate::sync::lock;
 use crate::wire::Wire;
-use crate::{BindError, Faults, PeerVerifier, Sink, Transport, TransportConfig};
+use crate::{BindError, CredentialVerifier, Faults, Sink, Transport, TransportConfig};
 
 /// First bytes of a connection for [`PortUser::Logs`]. Neither a handshake nor TLS begins with `L`.
 const MARK_LOGS: [u8; 8] = *b"LOGS\0\0\0\x01";
@@ -132,9 +132,9 @@ impl Port {
         user: PortUser,
         config: TransportConfig,
         sink: Arc<dyn Sink>,
-        verifier: Arc<dyn PeerVerifier>,
+        verifier: Arc<dyn CredentialVerifier>,
     ) -> Result<Transport, BindError> {
-        Transport::start(config, Some((self.clone(), user)), (sink, verifier)).await
+        Transport::start(config, Some((self.clone(), user)), sink, verifier).await
     }
 
     /// Takes a stream that the [`Dialer`] of a peer has opened. Must be called within a tokio runtime.

@@ -37,7 +37,6 @@ pub(crate) struct Reader {
     lane: Lane,
     incarnation: Incarnation,
     life: Life,
-    version: u8,
     wire: Wire,
     /// Direct delivery, for connections in memory.
     direct_delivery: Option<EnabledDelivery>,
@@ -78,7 +77,6 @@ impl Reader {
             lane,
             incarnation: hello.incarnation,
             life: hello.life,
-            version,
             wire,
             direct_delivery,
             stream: FrameStream::new(FrameDecoder::new(version, lane, most as u32)),
@@ -257,7 +255,6 @@ impl Reader {
     }
 
     async fn on_tick(&mut self, reading: bool) -> Result<(), LinkError> {
-        self.shared.check_version(self.version)?;
         let timing = self.shared.config.timing;
         if !reading {
             self.heard = Instant::now();

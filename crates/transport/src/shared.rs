@@ -1,7 +1,6 @@
 //! State shared by all tasks of a transport.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use quorate_core::{NodeId, Rng};
@@ -10,24 +9,23 @@ use tokio_util::task::TaskTracker;
 use tracing::Span;
 
 use crate::active_connections::ActiveConnections;
-use crate::config::{TransportConfig, Versions};
+use crate::config::TransportConfig;
 use crate::credentials::Renewals;
-use crate::error::HandshakeError;
 use crate::events::Events;
 use crate::faults::Faults;
 use crate::frame::Lane;
 use crate::network::Network;
 use crate::peer::Peer;
-use crate::peer_verifier::PeerVerifier;
 use crate::port::{Port, PortUser};
 use crate::refusals::Refusals;
 use crate::sink::Sink;
+use crate::verifier::CredentialVerifier;
 
 pub(crate) struct Shared {
     pub(crate) config: TransportConfig,
     pub(crate) network: Network,
     pub(crate) sink: Arc<dyn Sink>,
-    pub(crate) verifier: Arc<dyn PeerVerifier>,
+    pub(crate) verifier: Arc<dyn CredentialVerifier>,
     pub(crate) renewals: Renewals,
     pub(crate) faults: Arc<Faults>,
     /// `None` unless the transport shares its address with another one.
@@ -53,15 +51,14 @@ pub(crate) struct Shared {
     /// They outlive their peers, so that a peer that is removed and added again cannot go back to an earlier run.
     pub(crate) connections: Mutex<BTreeMap<NodeId, Arc<Mutex<ActiveConnections>>>>,
     pub(crate) dice: Mutex<Rng>,
-    /// Oldest wire version that peers may speak, at least that of the config.
-    oldest: AtomicU8,
 }
 
 impl Shared {
     pub(crate) fn new(
         config: TransportConfig,
         port: Option<(Port, PortUser)>,
-        (sink, verifier): (Arc<dyn Sink>, Arc<dyn PeerVerifier>),
+        sink: Arc<dyn Sink>,
+        verifier: Arc<dyn CredentialVerifier>,
     ) -> Self {
         let mut dice = Rng::new(config.seed);
         let faults = Arc::new(Faults::new(dice.next()));
@@ -83,24 +80,8 @@ impl Shared {
             peers: RwLock::default(),
             connections: Mutex::default(),
             dice: Mutex::new(dice),
-            oldest: AtomicU8::new(config.versions.oldest),
             config,
         }
-    }
-
-    /// Refuses peers that speak only older wire versions, and ends connections to them.
-    pub(crate) fn require_version(&self, version: u8) {
-        self.oldest.fetch_max(version, Ordering::Relaxed);
-    }
-
-    /// Checks the version that was agreed on with a peer.
-    pub(crate) fn check_version(&self, version: u8) -> Result<(), HandshakeError> {
-        if version >= self.oldest.load(Ordering::Relaxed) {
-            return Ok(());
-        }
-        let (oldest, newest) = (version, version);
-        let theirs = Versions { oldest, newest };
-        Err(HandshakeError::Version { theirs })
     }
 
     pub(crate) fn peer(&self, id: NodeId) -> Option<Arc<Peer>> {

@@ -12,6 +12,7 @@ use crate::codec::{Arrived, DecodeError, FrameDecoder, FrameError, HEADER_BYTES}
 use crate::frame::{Frame, Lane};
 use crate::segments::{Batch, Segments};
 
+const VERSION: u8 = 3;
 const MOST: u32 = 8192;
 
 fn frames() -> impl Strategy<Value = Vec<Vec<Vec<u8>>>> {
@@ -28,8 +29,8 @@ fn written(frames: &[Vec<Vec<u8>>], mut sizes: impl Iterator<Item = usize>) -> V
         frame
             .bodies
             .extend(pieces[1..].iter().cloned().map(Bytes::from));
-        segments.push(1, &frame);
-        segments.push_beat(1, Lane::Bulk);
+        segments.push(VERSION, &frame);
+        segments.push_beat(VERSION, Lane::Bulk);
     }
     let (mut stream, mut counted) = (Vec::new(), 0);
     let mut batch = segments.take(Batch::default());
@@ -53,7 +54,7 @@ fn read(
     mut stream: &[u8],
     mut sizes: impl Iterator<Item = usize>,
 ) -> (Vec<Bytes>, Result<(), DecodeError>) {
-    let mut decoder = FrameDecoder::new(1, Lane::Bulk, MOST);
+    let mut decoder = FrameDecoder::new(VERSION, Lane::Bulk, MOST);
     let (mut buffer, mut payloads) = (BytesMut::new(), Vec::new());
     while !stream.is_empty() {
         let (piece, rest) = stream.split_at(sizes.next().unwrap().min(stream.len()));
@@ -118,12 +119,12 @@ proptest! {
 #[test]
 fn an_oversized_length_is_refused_before_anything_is_allocated() {
     let mut segments = Segments::default();
-    segments.push(1, &Frame::new(Lane::Bulk, vec![0; MOST as usize + 1]));
+    segments.push(VERSION, &Frame::new(Lane::Bulk, vec![0; MOST as usize + 1]));
     let batch = segments.take(Batch::default());
     let mut slices = [IoSlice::new(&[]); 1];
     batch.fill(&mut slices);
     let mut buffer = BytesMut::from(&slices[0][..HEADER_BYTES]);
-    let error = FrameDecoder::new(1, Lane::Bulk, MOST)
+    let error = FrameDecoder::new(VERSION, Lane::Bulk, MOST)
         .decode(&mut buffer)
         .unwrap_err();
     let too_long = FrameError::TooLong {
@@ -140,12 +141,12 @@ fn an_oversized_length_is_refused_before_anything_is_allocated() {
 #[test]
 fn frames_of_another_version_lane_or_kind_are_refused_by_name() {
     let refused = |change: fn(&mut [u8])| {
-        let mut bytes = crate::codec::beat(1, Lane::Bulk);
+        let mut bytes = crate::codec::beat(VERSION, Lane::Bulk);
         change(&mut bytes);
         let own = crc32c::crc32c(&bytes[..12]);
         bytes[12..].copy_from_slice(&own.to_le_bytes());
         let mut buffer = BytesMut::from(&bytes[..]);
-        match FrameDecoder::new(1, Lane::Bulk, MOST).decode(&mut buffer) {
+        match FrameDecoder::new(VERSION, Lane::Bulk, MOST).decode(&mut buffer) {
             Err(DecodeError::Frame(error)) => error,
             other => panic!("{other:?}"),
         }
@@ -154,12 +155,12 @@ fn frames_of_another_version_lane_or_kind_are_refused_by_name() {
         refused(|bytes| bytes[4] = 2),
         FrameError::Version {
             found: 2,
-            agreed: 1
+            agreed: VERSION
         }
     );
     assert_eq!(refused(|bytes| bytes[5] = 0), FrameError::Lane(0));
     assert_eq!(refused(|bytes| bytes[5] = 7), FrameError::Lane(7));
-    assert_eq!(refused(|bytes| bytes[6] = 2), FrameError::Kind(2));
+    assert_eq!(refused(|bytes| bytes[6] = 3), FrameError::Kind(3));
     assert_eq!(
         refused(|bytes| bytes[0] = 1),
         FrameError::TooLong { length: 1, most: 0 }
@@ -169,11 +170,11 @@ fn frames_of_another_version_lane_or_kind_are_refused_by_name() {
 #[test]
 fn a_frame_is_what_docs_transport_md_shows() {
     let mut segments = Segments::default();
-    segments.push(1, &Frame::new(Lane::Control, &b"hi"[..]));
+    segments.push(VERSION, &Frame::new(Lane::Control, &b"hi"[..]));
     let batch = segments.take(Batch::default());
     let mut slices = [IoSlice::new(&[]); 1];
     batch.fill(&mut slices);
-    let shown = "02 00 00 00  01 00 00 00  c2 d9 9d f5  ea b9 8b 25  68 69";
+    let shown = "02 00 00 00  03 00 00 00  c2 d9 9d f5  a4 43 f3 b7  68 69";
     let bytes = shown
         .split_whitespace()
         .map(|byte| u8::from_str_radix(byte, 16).unwrap());

@@ -11,7 +11,6 @@ use tokio_util::sync::DropGuard;
 use crate::BoxFuture;
 use crate::accept;
 use crate::config::TransportConfig;
-use crate::credentials;
 use crate::error::{BindError, SendError};
 use crate::events::TransportEvent;
 use crate::faults::{Faults, TrafficDirection};
@@ -21,10 +20,10 @@ use crate::memory::MemoryNetwork;
 use crate::network::Network;
 use crate::outbox::Writer;
 use crate::peer::LaneStatus;
-use crate::peer_verifier::{Open, PeerVerifier, Verdict};
 use crate::port::{Port, PortUser};
 use crate::shared::Shared;
 use crate::sink::Sink;
+use crate::verifier::{CredentialVerifier, SameCluster, Verdict};
 
 /// Connections of a member to all others.
 ///
@@ -39,6 +38,8 @@ pub struct Transport {
 
 impl Transport {
     /// Listens on `config.listen`, starts to dial the peers, and queues received payloads in [`Incoming`].
+    ///
+    /// It accepts peers with the same [cluster number](TransportConfig::cluster).
     ///
     /// Must be called within a tokio runtime of either flavour, with time and I/O enabled.
     ///
@@ -59,43 +60,30 @@ impl Transport {
         config: TransportConfig,
         sink: Arc<dyn Sink>,
     ) -> Result<Self, BindError> {
-        Self::bind_with_verifier(config, sink, Arc::new(Open)).await
+        let verifier = Arc::new(SameCluster::new(config.cluster));
+        Self::bind_with_verifier(config, sink, verifier).await
     }
 
-    /// Starts a transport as [`Transport::bind_with`] does, and lets `verifier` check the disk id of every peer.
+    /// Starts a transport as [`Transport::bind_with`] does, but lets `verifier` decide which peers
+    /// are accepted.
     ///
     /// # Errors
     /// [`BindError`].
     pub async fn bind_with_verifier(
         config: TransportConfig,
         sink: Arc<dyn Sink>,
-        verifier: Arc<dyn PeerVerifier>,
+        verifier: Arc<dyn CredentialVerifier>,
     ) -> Result<Self, BindError> {
-        Self::start(config, None, (sink, verifier)).await
-    }
-
-    /// Former name of [`Transport::bind_with_verifier`].
-    ///
-    /// # Errors
-    /// As there.
-    #[deprecated(note = "renamed to `bind_with_verifier`")]
-    pub async fn bind_guarded(
-        config: TransportConfig,
-        sink: Arc<dyn Sink>,
-        verifier: Arc<dyn PeerVerifier>,
-    ) -> Result<Self, BindError> {
-        Self::bind_with_verifier(config, sink, verifier).await
+        Self::start(config, None, sink, verifier).await
     }
 
     pub(crate) fn start(
         mut config: TransportConfig,
         port: Option<(Port, PortUser)>,
-        guarded: (Arc<dyn Sink>, Arc<dyn PeerVerifier>),
+        sink: Arc<dyn Sink>,
+        verifier: Arc<dyn CredentialVerifier>,
     ) -> BoxFuture<'static, Result<Self, BindError>> {
         Box::pin(async move {
-            if guarded.1.credentials().is_none() && config.versions.newest == credentials::SINCE {
-                config.versions.newest -= 1;
-            }
             config.check()?;
             let refused = |source| BindError::Listen {
                 address: config.listen.clone(),
@@ -115,7 +103,7 @@ impl Transport {
                 address.as_ref().clone_into(&mut config.advertise);
                 config.check_advertise()?;
             }
-            let shared = Arc::new(Shared::new(config, port, guarded));
+            let shared = Arc::new(Shared::new(config, port, sink, verifier));
             shared
                 .readers
                 .spawn(accept::run(Arc::clone(&shared), listener));
@@ -231,8 +219,8 @@ impl Transport {
         self.shared.list_peer(id, |all| all.set_all(addresses));
     }
 
-    /// Carries out a decision that the [`CredentialVerifier`](crate::CredentialVerifier) makes
-    /// without a peer. Blocks until its other calls have returned.
+    /// Carries out a decision that the [`CredentialVerifier`] makes without a peer.
+    /// Blocks until its other calls have returned.
     pub fn verify(&self, decide: impl FnOnce() -> Verdict) {
         self.shared.verify(None, decide);
     }
@@ -275,11 +263,6 @@ impl Transport {
         peer.map_or_else(ConnectionId::default, |peer| {
             peer.lane(lane).outbox.connection()
         })
-    }
-
-    /// Refuses peers that speak only wire versions before `version` from now on, and closes the connections to them.
-    pub fn require_version(&self, version: u8) {
-        self.shared.require_version(version);
     }
 
     /// Returns the number of times that `event` has happened.

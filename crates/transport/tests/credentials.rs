@@ -1,14 +1,14 @@
-//! Credentials of wire version 3: they come before the frames that rely on them.
+//! Credentials come before the frames that rely on them.
 
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use quorate_core::{ClusterId, Incarnation, Life, NodeId};
+use quorate_core::{ClusterId, Life, NodeId};
 use quorate_transport::{
-    CredentialVerifier, Encounter, LinkFault, PeerRefused, PeerVerifier, Received, Sink,
-    TrafficDirection, Transport, TransportConfig, Verdict,
+    CredentialVerifier, Encounter, LinkFault, Received, Sink, TrafficDirection, Transport,
+    TransportConfig, Verdict,
 };
 
 use crate::common::*;
@@ -18,22 +18,6 @@ use crate::common::*;
 struct Noting {
     own: Mutex<Bytes>,
     arrived: Mutex<Vec<String>>,
-}
-
-impl PeerVerifier for Noting {
-    fn admit(&self, _: NodeId, _: Incarnation) -> Result<(), PeerRefused> {
-        Err(PeerRefused::Unable)
-    }
-
-    fn recognise(&self, _: NodeId, _: Incarnation) -> Result<(), PeerRefused> {
-        Err(PeerRefused::Unable)
-    }
-
-    fn on_disowned(&self, _: NodeId) {}
-
-    fn credentials(&self) -> Option<&dyn CredentialVerifier> {
-        Some(self)
-    }
 }
 
 impl CredentialVerifier for Noting {
@@ -47,10 +31,6 @@ impl CredentialVerifier for Noting {
         verdict.accepted = text != "bad";
         self.arrived.lock().unwrap().push(text);
         verdict
-    }
-
-    fn check_older(&self, _: NodeId, _: Incarnation) -> Verdict {
-        Verdict::default()
     }
 }
 

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use crate::common::*;
 use quorate_core::NodeId;
-use quorate_transport::{Incoming, Lane, SendError, Transport, TransportConfig, TransportEvent};
+use quorate_transport::{
+    Incoming, Lane, Refusal, SendError, Transport, TransportConfig, TransportEvent,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -22,7 +24,7 @@ impl RawHello {
     /// Hello from member 1 to member 2. The fields are cluster, from, to, incarnation, life and dial.
     fn good(lane: u8, dial: u64) -> Self {
         Self {
-            versions: [1, 1],
+            versions: [3, 3],
             lane,
             numbers: [CLUSTER.get(), 1, 2, 1, 1, dial],
         }
@@ -44,17 +46,41 @@ impl RawHello {
     }
 }
 
-/// Connects to `target` and sends a hello. Returns the stream and the verdict.
+/// Encodes the credentials of a transport without a verifier.
+fn raw_credentials(cluster: u64) -> Vec<u8> {
+    let mut bytes = 8u32.to_le_bytes().to_vec();
+    bytes.extend(cluster.to_le_bytes());
+    bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
+    bytes
+}
+
+async fn read<const N: usize>(stream: &mut TcpStream) -> [u8; N] {
+    let mut bytes = [0; N];
+    let reading = timeout(LONG, stream.read_exact(&mut bytes)).await;
+    reading.unwrap().unwrap();
+    bytes
+}
+
+/// Connects to `target` and performs a handshake. Returns the stream and the verdict.
 async fn call(target: &Transport, hello: &RawHello) -> (TcpStream, u8) {
     let mut stream = TcpStream::connect(target.address()).await.unwrap();
     stream.write_all(&hello.bytes(*b"QUORATE>")).await.unwrap();
-    let mut answer = [0; 68];
-    timeout(LONG, stream.read_exact(&mut answer))
-        .await
-        .unwrap()
-        .unwrap();
+    let verdict = finish_handshake(&mut stream, hello.numbers[0]).await;
+    (stream, verdict)
+}
+
+/// Performs the steps behind the hello, as a member of `cluster`. Returns the verdict.
+async fn finish_handshake(stream: &mut TcpStream, cluster: u64) -> u8 {
+    let answer: [u8; 68] = read(stream).await;
     assert_eq!(&answer[..8], b"QUORATE<");
-    (stream, answer[11])
+    if answer[11] != 0 {
+        return answer[11];
+    }
+    let expected = raw_credentials(CLUSTER.get());
+    assert_eq!(read::<16>(stream).await[..], expected);
+    stream.write_all(&raw_credentials(cluster)).await.unwrap();
+    assert_eq!(read::<16>(stream).await[..], expected);
+    read::<68>(stream).await[11]
 }
 
 /// Checks that the other side closes the connection, after keepalives at most.
@@ -88,24 +114,83 @@ async fn a_hand_made_hello_and_frame_are_understood() {
 }
 
 #[tokio::test]
-async fn a_peer_of_wire_version_1_hears_the_same_bytes_as_ever() {
+async fn a_peer_that_also_offers_former_wire_versions_gets_version_3() {
     let (b, _incoming) = target(|_| ()).await;
     let mut stream = TcpStream::connect(b.address()).await.unwrap();
-    let hello = RawHello::good(0, 1).bytes(*b"QUORATE>");
-    stream.write_all(&hello).await.unwrap();
+    // This is the offer of release 0.1.5.
+    let hello = RawHello {
+        versions: [1, 3],
+        ..RawHello::good(0, 1)
+    };
+    let credentials = raw_credentials(CLUSTER.get());
+    let sent = [hello.bytes(*b"QUORATE>"), credentials.clone()].concat();
+    stream.write_all(&sent).await.unwrap();
     let answer = RawHello {
-        versions: [1, 1],
+        versions: [3, 3],
         lane: 0,
         numbers: [CLUSTER.get(), 2, 1, 1, 1, 1],
     };
-    let mut expected = answer.bytes(*b"QUORATE<");
-    // The first keepalive follows the answer immediately.
-    expected.extend([0, 0, 0, 0, 1, 0, 1, 0, 0, 0, 0, 0]);
-    expected.extend(crc32c::crc32c(&expected[68..]).to_le_bytes());
-    let mut heard = vec![0; expected.len()];
-    let reading = timeout(LONG, stream.read_exact(&mut heard)).await;
-    reading.unwrap().unwrap();
-    assert_eq!(heard, expected);
+    let answer = answer.bytes(*b"QUORATE<");
+    let expected = [
+        &answer[..],
+        &credentials,
+        &credentials,
+        &answer,
+        &raw_beat(0),
+    ]
+    .concat();
+    assert_eq!(read::<184>(&mut stream).await[..], expected);
+}
+
+/// Returns `true` if `transport` lists a refusal that names `peer` and the steps of an update.
+fn advises_update(transport: &Transport, peer: &str) -> bool {
+    let steps = "update it to 0.1.5 first, or stop all hosts and update them together";
+    let is_advice = |text: &String| text.contains(peer) && text.contains(steps);
+    transport.refusals().iter().any(is_advice)
+}
+
+#[tokio::test]
+async fn a_caller_of_wire_version_1_or_2_is_refused_with_the_step_to_take() {
+    for newest in [1, 2] {
+        let (b, _incoming) = Transport::bind(config(2)).await.unwrap();
+        b.set_peer(NodeId(1), "");
+        let hello = RawHello {
+            versions: [1, newest],
+            ..RawHello::good(0, 1)
+        };
+        // A refusal is listed only once it has recurred for a while.
+        let calling = async {
+            while !advises_update(&b, "member 1 ") {
+                let (mut stream, verdict) = call(&b, &hello).await;
+                assert_eq!(verdict, Refusal::Version as u8);
+                closed(&mut stream).await;
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        };
+        timeout(LONG, calling).await.expect("the step is named");
+        assert_eq!(b.count(TransportEvent::Welcomed), 0);
+    }
+}
+
+#[tokio::test]
+async fn a_dialled_peer_that_refuses_wire_version_3_is_named_with_the_step_to_take() {
+    let listener = TcpListener::bind(LOOPBACK).await.unwrap();
+    let (b, _incoming) = Transport::bind(config(2)).await.unwrap();
+    b.set_peer(NodeId(1), listener.local_addr().unwrap().to_string());
+    let peer = tokio::spawn(async move {
+        loop {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut answer = hear_hello(&mut stream, 1).await;
+            answer.versions = [0, 0];
+            let mut bytes = answer.bytes(*b"QUORATE<");
+            bytes[11] = Refusal::Version as u8;
+            let checksum = crc32c::crc32c(&bytes[..64]);
+            bytes[64..].copy_from_slice(&checksum.to_le_bytes());
+            stream.write_all(&bytes).await.unwrap();
+        }
+    });
+    until("the step is named", || advises_update(&b, "host 1 ")).await;
+    peer.abort();
 }
 
 #[tokio::test]
@@ -117,13 +202,13 @@ async fn every_kind_of_wrong_hello_has_its_verdict_and_its_count() {
         hello
     };
     let version = RawHello {
-        versions: [3, 9],
+        versions: [4, 9],
         ..RawHello::good(0, 1)
     };
     let seated = call(&b, &change(4, 5)).await;
     assert_eq!(seated.1, 0, "life 5 is welcome");
     let wrong = [
-        (change(0, 99), 1, TransportEvent::WrongCluster),
+        (change(0, 99), 255, TransportEvent::Refused),
         (change(2, 3), 2, TransportEvent::WrongMember),
         (change(1, 8), 3, TransportEvent::WrongMember),
         (version, 4, TransportEvent::WrongVersion),
@@ -180,12 +265,9 @@ async fn an_address_behind_a_hello_is_checked_before_it_is_believed() {
     }
     assert!(b.links().is_empty());
     let mut good = say(told.as_bytes(), told.len() as u16, sum).await;
-    let mut answer = [0; 68];
-    good.read_exact(&mut answer).await.unwrap();
-    assert_eq!(answer[11], 0, "welcome");
+    assert_eq!(finish_handshake(&mut good, CLUSTER.get()).await, 0);
     let (mut back, _) = timeout(LONG, listener.accept()).await.unwrap().unwrap();
-    back.read_exact(&mut answer).await.unwrap();
-    assert_eq!(&answer[..8], b"QUORATE>");
+    assert_eq!(&read::<8>(&mut back).await, b"QUORATE>");
 }
 
 #[tokio::test]
@@ -312,19 +394,32 @@ async fn half_open_connections_die_of_their_silence_on_both_sides() {
     assert!(incoming.try_recv().is_none());
 }
 
-/// Answers a hello as `node` would. Returns a keepalive of that lane.
-async fn welcome_by_hand(stream: &mut TcpStream, node: u64) -> Vec<u8> {
-    let mut hello = [0; 68];
-    stream.read_exact(&mut hello).await.unwrap();
+/// Reads a hello and the address behind it. Returns the answer of `node`.
+async fn hear_hello(stream: &mut TcpStream, node: u64) -> RawHello {
+    let hello: [u8; 68] = read(stream).await;
+    let address_length = usize::from(u16::from_le_bytes([hello[60], hello[61]]));
+    let mut address = vec![0; address_length + 4];
+    stream.read_exact(&mut address).await.unwrap();
     let number = |at: usize| u64::from_le_bytes(hello[at..at + 8].try_into().unwrap());
-    let numbers = [CLUSTER.get(), node, number(20), 1, 1, number(52)];
-    let answer = RawHello {
-        versions: [1, 1],
+    RawHello {
+        versions: [3, 3],
         lane: hello[10],
-        numbers,
-    };
-    stream.write_all(&answer.bytes(*b"QUORATE<")).await.unwrap();
-    let mut beat = vec![0, 0, 0, 0, 1, hello[10], 1, 0, 0, 0, 0, 0];
+        numbers: [CLUSTER.get(), node, number(20), 1, 1, number(52)],
+    }
+}
+
+/// Accepts a hello as `node` would. Returns a keepalive of that lane.
+async fn welcome_by_hand(stream: &mut TcpStream, node: u64) -> Vec<u8> {
+    let answer = hear_hello(stream, node).await;
+    let bytes = answer.bytes(*b"QUORATE<");
+    let credentials = raw_credentials(CLUSTER.get());
+    let sent = [&bytes[..], &credentials, &credentials, &bytes].concat();
+    stream.write_all(&sent).await.unwrap();
+    raw_beat(answer.lane)
+}
+
+fn raw_beat(lane: u8) -> Vec<u8> {
+    let mut beat = vec![0, 0, 0, 0, 3, lane, 1, 0, 0, 0, 0, 0];
     beat.extend(crc32c::crc32c(&beat).to_le_bytes());
     beat
 }

@@ -149,8 +149,8 @@ async fn wrong_cluster_wrong_member_and_strangers_are_refused_counted_and_told_w
         ..config(1)
     };
     let (error, b) = refused(stranger, 2, &[1]).await;
-    assert_eq!(error, refusal(Refusal::WrongCluster));
-    assert!(b.count(TransportEvent::WrongCluster) >= 1);
+    assert_eq!(error, refusal(Refusal::Other));
+    assert!(b.count(TransportEvent::Refused) >= 1);
     let (error, b) = refused(config(1), 3, &[1]).await;
     assert_eq!(error, refusal(Refusal::WrongMember));
     assert!(b.count(TransportEvent::WrongMember) >= 1);

@@ -10,7 +10,6 @@ mod credentials;
 mod direct;
 mod faults;
 mod hostile;
-mod introductions;
 mod lanes;
 mod links;
 mod restarts;

@@ -173,7 +173,6 @@ async fn a_peer_that_is_added_again_takes_the_first_connection() {
 async fn a_frame_for_one_connection_never_takes_the_next() {
     let [(a, _from_b), (b, from_a)] = pair().await;
     let first = a.connection(NodeId(2), Lane::Bulk);
-    assert!(first.version() > 0);
     a.send_over(first, NodeId(2), bulk(0, 10)).unwrap();
     drop((b, from_a));
     until("the end is seen", || !a.is_connected(NodeId(2), Lane::Bulk)).await;

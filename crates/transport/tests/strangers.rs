@@ -1,17 +1,10 @@
 //! Unlisted members that connect (`TransportConfig::strangers_max`).
 
-use std::collections::BTreeMap;
-use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use crate::common::*;
-use quorate_core::{Incarnation, NodeId};
-use quorate_transport::{
-    HandshakeError, Incoming, Lane, LinkError, PeerRefused, PeerVerifier, Received, Sink,
-    Transport, TransportConfig, TransportEvent,
-};
+use quorate_core::NodeId;
+use quorate_transport::{Incoming, Lane, Transport, TransportConfig, TransportEvent};
 
 /// Starts members 1 and 2. Only the first knows the address of the other.
 async fn one_knows_two(strangers_max: usize) -> [(Transport, Incoming); 2] {
@@ -77,86 +70,4 @@ async fn no_more_strangers_are_let_in_than_there_is_room_for() {
     first.shutdown(Duration::ZERO).await;
     connected(&second, 9).await;
     assert_eq!(b.links().len(), 2);
-}
-
-/// Sink that accepts and ignores everything.
-struct Nowhere;
-
-impl Sink for Nowhere {
-    fn poll_deliver(
-        &self,
-        _: &mut Context<'_>,
-        slot: &mut Option<Received>,
-    ) -> Poll<ControlFlow<()>> {
-        *slot = None;
-        Poll::Ready(ControlFlow::Continue(()))
-    }
-}
-
-/// Verifier that records disk ids in memory, and refusals of this member.
-#[derive(Default)]
-struct Book {
-    met: Mutex<BTreeMap<NodeId, Incarnation>>,
-    disowned_by: Mutex<Vec<NodeId>>,
-}
-
-impl PeerVerifier for Book {
-    fn admit(&self, id: NodeId, incarnation: Incarnation) -> Result<(), PeerRefused> {
-        let mut met = self.met.lock().unwrap();
-        let known = *met.entry(id).or_insert(incarnation);
-        drop(met);
-        self.recognise(id, incarnation)
-            .map_err(|_| PeerRefused::OtherDisk { known })
-    }
-
-    fn recognise(&self, id: NodeId, incarnation: Incarnation) -> Result<(), PeerRefused> {
-        match self.met.lock().unwrap().get(&id) {
-            Some(known) if *known != incarnation => Err(PeerRefused::OtherDisk { known: *known }),
-            _ => Ok(()),
-        }
-    }
-
-    fn on_disowned(&self, by: NodeId) {
-        self.disowned_by.lock().unwrap().push(by);
-    }
-}
-
-#[tokio::test]
-async fn a_member_that_comes_back_with_another_disk_is_refused_and_told_so() {
-    let book = Arc::new(Book::default());
-    let b = Transport::bind_with_verifier(config(2), Arc::new(Nowhere), Arc::clone(&book) as _);
-    let b = b.await.unwrap();
-    b.set_peer(NodeId(1), "");
-    let member = |life: u64, disk: u64| {
-        let mut config = lived(1, life);
-        config.incarnation = Incarnation(disk);
-        config.peers.insert(NodeId(2), b.address().to_owned());
-        config
-    };
-    let (first, _) = Transport::bind(member(1, 11)).await.unwrap();
-    connected(&first, 2).await;
-    connected(&b, 1).await;
-    first.shutdown(Duration::ZERO).await;
-
-    let own = Arc::new(Book::default());
-    let second =
-        Transport::bind_with_verifier(member(2, 12), Arc::new(Nowhere), Arc::clone(&own) as _);
-    let second = second.await.unwrap();
-    b.set_peer(NodeId(1), second.address());
-    until("it is told", || !own.disowned_by.lock().unwrap().is_empty()).await;
-    assert!(!second.is_connected(NodeId(2), Lane::Control));
-    until("seen where it is dialled, too", || {
-        b.links().iter().all(|link| {
-            matches!(
-                link.outgoing.last_error,
-                Some(LinkError::Handshake(HandshakeError::OtherDisk { .. }))
-            )
-        })
-    })
-    .await;
-    assert!(!b.is_connected(NodeId(1), Lane::Control));
-    second.shutdown(Duration::ZERO).await;
-
-    let (third, _) = Transport::bind(member(3, 11)).await.unwrap();
-    connected(&third, 2).await;
 }

@@ -77,10 +77,10 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Serial number with which a start begins. Programs that know only plain session ids begin with zero.
+    /// Serial number with which a start begins. It shows that the sender understands drawn session
+    /// ids, and peers refuse a lower one.
     pub(super) const FIRST_SERIAL: u64 = 1 << 32;
-    /// Step that the serial number takes once the sender draws the ids of sessions. Older programs
-    /// only compare serial numbers, so they need not know it.
+    /// Step that the serial number takes once the sender draws the ids of sessions.
     pub(super) const DRAWING_SERIAL: u64 = 1 << 48;
 
     /// Returns `true` if the sender has stored that sessions get random ids.
@@ -89,7 +89,7 @@ impl Credentials {
     }
 
     /// Returns `true` if the sender knows session ids that depend on the history, and random ones.
-    pub(super) const fn knows_own_sessions(&self) -> bool {
+    pub(super) const fn knows_drawn_sessions(&self) -> bool {
         self.serial >= Self::FIRST_SERIAL
     }
 

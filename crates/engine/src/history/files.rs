@@ -2,8 +2,7 @@
 
 use quorate_core::{Incarnation, Mark};
 use quorate_journal::{
-    Disk, FormerDisks, FoundersFile, HistoryFile, Identity, JournalError, PeerDiskCheck, PeerDisks,
-    RunRecord,
+    Disk, FormerDisks, FoundersFile, HistoryFile, Identity, JournalError, PeerDisks, RunRecord,
 };
 
 use super::joining::first_list;
@@ -15,10 +14,11 @@ pub(crate) struct Files<D: Disk> {
     history: HistoryFile<D>,
     pub(crate) founders: FoundersFile<D>,
     pub(crate) run: RunRecord<D>,
-    /// These two repeat parts of `history` for programs that do not know that file.
+    /// These two repeat parts of `history`, and stand in for that file where it is missing. A start
+    /// believes them over `history`, so they must be kept up to date.
     pub(crate) peers: PeerDisks<D>,
     former: FormerDisks<D>,
-    /// `true` for a log of a host. All programs that can open one know `history`.
+    /// `true` for a log of a host. Such a log has always had `history`.
     pub(crate) is_of_host: bool,
     /// Directory of a log of a host, until it records that its members have changed.
     pub(crate) unchanged: Option<D>,
@@ -130,8 +130,7 @@ impl<D: Disk> Files<D> {
     fn store_peers(&mut self, record: &Record) -> Result<(), JournalError> {
         for (id, known) in &record.peers {
             let stored = self.peers.known(*id);
-            let lacks_room = stored != Some(known.disk)
-                && self.peers.replace(*id, known.disk)? == PeerDiskCheck::NoRoom;
+            let lacks_room = stored != Some(known.disk) && !self.peers.replace(*id, known.disk)?;
             // A full disk has to accept the host that takes its copy over, and `history` is written in
             // place. But a former disk id must not stay here, because a start would believe it.
             if lacks_room && (stored.is_some() || !self.is_of_host) {
@@ -151,11 +150,6 @@ impl<D: Disk> Files<D> {
     /// Records that the member has to be readmitted, and which disk ids it replaces.
     pub(super) fn exclude(&mut self, record: &Record) -> Result<(), JournalError> {
         self.run.exclude()?;
-        self.replace_disks(record)
-    }
-
-    /// Records the disk ids that this directory replaces.
-    pub(super) fn replace_disks(&mut self, record: &Record) -> Result<(), JournalError> {
         self.former.add(&record.former)
     }
 }

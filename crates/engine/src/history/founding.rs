@@ -1,4 +1,4 @@
-//! Founding of a history by empty members, and the first id of a cluster of an older release.
+//! Founding of a history by empty members, and the first id of a history that has none.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -160,7 +160,7 @@ impl<D: Disk> Admission<D> {
             }
 
             let founders = self.own.founders.clone();
-            let has_own_sessions = others.iter().all(Credentials::knows_own_sessions);
+            let has_own_sessions = true;
             self.propose(
                 quorum,
                 has_own_sessions,
@@ -220,7 +220,7 @@ impl<D: Disk> Admission<D> {
         self.has_founded = true;
     }
 
-    /// Agrees on an id for a history that has none, once all members know such ids.
+    /// Agrees on an id for a history that has none, once all members answer.
     ///
     /// Both phases need all members, so that their quorums overlap although members change.
     pub(super) fn name_history(&mut self, now: Instant) {

@@ -4,8 +4,8 @@
 //! was opened. Another history has the same indexes, so clients get a number that also depends on
 //! the history. Only the member that has the client converts it.
 //!
-//! A history that an older program has begun keeps plain indexes, which its clients and older members know. The last bits of
-//! the id tell the two kinds apart.
+//! A history that began before there were such numbers keeps plain indexes, which its clients know.
+//! The last bits of the id tell the two kinds apart.
 
 use std::fmt;
 
@@ -45,7 +45,7 @@ impl HistoryId {
 
     /// Returns an id for a new session from a `random` number. No log index is as high.
     ///
-    /// Returns `None` if an older program has founded the history.
+    /// Returns `None` if this history keeps plain indexes.
     #[doc(hidden)]
     pub fn draw_session(self, random: u64) -> Option<SessionId> {
         self.has_own_sessions()

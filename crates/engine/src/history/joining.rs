@@ -340,7 +340,7 @@ impl<D: Disk> Admission<D> {
 
     /// Makes this start the latest admission of its id. The replica stays excluded until the log
     /// has readmitted it.
-    pub(super) fn begin_admission(&mut self) -> Result<(), JournalError> {
+    fn begin_admission(&mut self) -> Result<(), JournalError> {
         let record = &mut self.own.record;
         if let Some(files) = &mut self.files {
             files.exclude(record)?;

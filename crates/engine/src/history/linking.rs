@@ -5,7 +5,6 @@ use quorate_journal::Disk;
 
 use super::ballots::Ballots;
 use super::record::{KnownDisk, Record};
-use super::sessions::TOO_OLD;
 use super::{Admission, Credentials, Ending, Standing};
 
 /// Largest number of ids whose disks a member records. Further ones are refused.
@@ -23,10 +22,6 @@ impl<D: Disk> Admission<D> {
             return false;
         }
         if other.standing != Standing::Admitted {
-            return false;
-        }
-        if self.is_too_old(theirs) {
-            self.report(id, TOO_OLD.to_owned());
             return false;
         }
         let record = &self.own.record;

@@ -2,13 +2,12 @@
 //!
 //! | file | rule |
 //! |---|---|
-//! | `founding.rs` | empty founders agree on the id of a new history, and older clusters on their first |
+//! | `founding.rs` | empty founders agree on the id of a new history, and directories without an id on their first |
 //! | `id.rs` | sessions of one history mean nothing in another |
 //! | `joining.rs` | an empty or repaired directory takes its id, or waits |
 //! | `linking.rs` | two members exchange messages if neither knows that the other is outdated |
 //! | `number.rs` | the named logs of a host belong to the cluster whose number its first log has learned |
-//! | `older.rs` | the same for programs that know no history ids |
-//! | `sessions.rs` | sessions get random ids once all members understand them |
+//! | `sessions.rs` | sessions get random ids once all members have been heard |
 //!
 //! A member stores each change before it shows it. It also shows the change to every peer before its
 //! next message. So whoever has received an entry from a member knows all admissions that it knew,
@@ -22,7 +21,6 @@ mod id;
 mod joining;
 mod linking;
 mod number;
-mod older;
 mod record;
 mod sessions;
 mod stored;
@@ -41,7 +39,6 @@ use self::files::unless_full;
 pub use self::founding::FoundingError;
 pub use self::id::HistoryId;
 pub use self::number::open_beside_first_log;
-pub use self::older::OlderIntroduction;
 pub(crate) use self::record::Record;
 use self::record::Retirement;
 pub use self::record::Standing;
@@ -82,7 +79,6 @@ pub struct Admission<D: Disk> {
     /// Last time at which each of them has dialled this member.
     dialled: BTreeMap<NodeId, Instant>,
     founding: founding::Progress,
-    older: older::Claims,
     ending: Option<Ending>,
     /// Number of the cluster whose members it has asked for its id.
     met_cluster: Option<ClusterId>,
@@ -132,8 +128,8 @@ pub enum Ending {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HistoryStatus {
-    /// Id of the history. `None` until the member has founded or joined one, and while a member of
-    /// its cluster runs a program without such ids.
+    /// Id of the history. `None` until the member has founded or joined one, and until all
+    /// members of a log without such an id have agreed on one.
     pub id: Option<HistoryId>,
     /// Number of the cluster.
     pub cluster: ClusterId,
@@ -197,7 +193,6 @@ impl<D: Disk> Admission<D> {
             files,
             heard: BTreeMap::new(),
             dialled: BTreeMap::new(),
-            older: older::Claims::default(),
             met_cluster: None,
             waiting: None,
             reported: BTreeMap::new(),
@@ -266,13 +261,18 @@ impl<D: Disk> Admission<D> {
         if id == self.own.id() || self.ending.is_some() {
             return Ok(Outcome::default());
         }
+        // The handshake lets such a peer pass, but it would skip the commands of drawn sessions.
+        if !theirs.knows_drawn_sessions() {
+            let text = "it runs a release before 0.1.5: update it to 0.1.5 first, or stop all \
+                        hosts and update them together";
+            self.report(id, text.to_owned());
+            return Ok(Outcome::default());
+        }
         let theirs = self.hear(now, theirs);
         let before = self.own.record.clone();
         self.advance(now)?;
         let accepted = self.link(&theirs, answering);
         self.advance(now)?;
-        // The link may have given this member its history.
-        let accepted = accepted && !self.is_too_old(&theirs);
         let wanted = self.own.record.clone();
         let mut outcome = self.commit(before)?;
         outcome.accepted = accepted && self.ending.is_none() && self.has_recorded(&wanted, id);
@@ -463,7 +463,6 @@ impl<D: Disk> Admission<D> {
                     let is_awaited = self.start.settings.repairs || self.files.is_none();
                     outcome.has_founded = has_founded && is_awaited;
                     outcome.disconnect = self.own.record.replaced_since(&before);
-                    outcome.disconnect.extend(self.too_old_peers());
                     self.log_change(&before);
                 }
                 Err(error) => {

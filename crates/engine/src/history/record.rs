@@ -160,7 +160,6 @@ impl Record {
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = postcard::to_allocvec(self).expect("numbers and lists can be encoded");
         if self.draws_sessions {
-            // Releases up to 0.1.3 ignore what follows the fields that they know.
             bytes.push(1);
         }
         bytes
@@ -235,7 +234,7 @@ impl Record {
             && !forgotten.is_some_and(|(first, last)| (first..=last).contains(&known.start))
     }
 
-    /// Records the disk id of a peer, as a release without history ids knows it.
+    /// Records the disk id of a peer, as the file `peers` has it: without a start.
     pub(super) fn set_disk(&mut self, id: NodeId, disk: Incarnation) {
         let known = self.peers.entry(id).or_default();
         if known.disk != disk {
@@ -367,8 +366,6 @@ mod tests {
         );
 
         let drawing = [&golden.concat()[..], &[1]].concat();
-        let as_older_releases_read_it = postcard::from_bytes::<Record>(&drawing);
-        assert_eq!(as_older_releases_read_it.as_ref(), Ok(&record));
         record.draws_sessions = true;
         assert_eq!(record.to_bytes(), drawing);
         assert_eq!(Record::from_bytes(&drawing).ok(), Some(record));

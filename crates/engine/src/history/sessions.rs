@@ -1,26 +1,21 @@
 //! Decision from when on sessions get random ids.
 //!
 //! A log that loses entries uses their indexes again, so two clients could get the same index as
-//! the id of their sessions. A random id prevents that. But programs up to commit `6edbacbe` ignore
-//! such an id, and would skip all commands of its session.
+//! the id of their sessions. A random id prevents that.
 //!
-//! So a member draws ids once it has seen that all members understand them. That is final: the
-//! member stores the decision, its peers take it over, and they refuse older programs from then on.
+//! A member draws ids once it has heard from all members, each of which has then shown that it
+//! understands such ids. That is final: the member stores the decision, and its peers take it over.
 
-use quorate_core::{NodeId, SessionId};
+use quorate_core::SessionId;
 use quorate_journal::Disk;
 
-use super::{Admission, Credentials, HistoryStatus, Standing};
-
-/// Reason for which a member that draws ids refuses an older program.
-pub(super) const TOO_OLD: &str =
-    "it runs an older release, which would misread the sessions of this log: update it";
+use super::{Admission, HistoryStatus, Standing};
 
 impl<D: Disk> Admission<D> {
     /// Begins to draw ids, if every member understands them.
     pub(super) fn decide_on_sessions(&mut self) {
         let record = &self.own.record;
-        // A history that an older program has founded keeps its way back to that program.
+        // A history without session ids of its own keeps plain log indexes for good.
         let history = record.history_id().filter(|id| id.has_own_sessions());
         if record.draws_sessions || history.is_none() {
             return;
@@ -33,11 +28,11 @@ impl<D: Disk> Admission<D> {
         self.own.record.draws_sessions = is_decided
             || self.files.is_none()
             || self.start.settings.has_catalog
-            || self.all_know_drawn_sessions();
+            || self.has_heard_all_members();
     }
 
-    /// Returns `true` if this start has heard from every member that it understands drawn ids.
-    fn all_know_drawn_sessions(&self) -> bool {
+    /// Returns `true` if this start has heard from every member.
+    fn has_heard_all_members(&self) -> bool {
         let own = &self.own;
         // An excluded member, or one that was not added yet, does not know the members.
         let knows_members = own.record.standing == Standing::Admitted
@@ -45,29 +40,15 @@ impl<D: Disk> Admission<D> {
             && own.view.configuration.votes(own.id());
         let heard = self.heard.values().map(|(_, theirs)| theirs);
         let peers = heard.filter(|theirs| theirs.record.is_blank() || own.shares_history(theirs));
-        let understands = |id| {
-            let mut all = peers.clone().chain([own]);
-            all.any(|member| member.id() == id && member.knows_own_sessions())
-        };
-        // This member may have missed that an older program was added.
+        let is_heard = |id| peers.clone().chain([own]).any(|member| member.id() == id);
+        // This member may have missed that another one was added.
         let views = peers.clone().map(|theirs| &theirs.view);
         let later = views.filter(|view| view.configured > own.view.configured);
         knows_members
             && later
                 .chain([&own.view])
                 .flat_map(|view| view.configuration.members())
-                .all(|member| understands(member.id))
-    }
-
-    /// Returns `true` if a peer would misread the sessions of this log.
-    pub(super) const fn is_too_old(&self, theirs: &Credentials) -> bool {
-        self.own.record.draws_sessions && !theirs.knows_own_sessions()
-    }
-
-    /// Returns all such peers that this start has heard.
-    pub(super) fn too_old_peers(&self) -> impl Iterator<Item = NodeId> {
-        let heard = self.heard.iter();
-        heard.filter_map(|(id, (_, theirs))| self.is_too_old(theirs).then_some(*id))
+                .all(|member| is_heard(member.id))
     }
 }
 

@@ -15,8 +15,7 @@ use quorate_core::parts::MemberMap;
 use quorate_core::{Instant, Life, NodeId};
 use quorate_replica::HostContact;
 
-/// First bytes of a heartbeat. To older programs, it is a message for their keeper that they do not
-/// know. The interval follows, in microseconds.
+/// First bytes of a heartbeat. The interval follows, in microseconds.
 const HEAD: [u8; 2] = [128, 126];
 /// Time for which heartbeats follow the word of a log. It is longer than that word stands.
 const VOUCHING: Duration = Duration::from_secs(5);

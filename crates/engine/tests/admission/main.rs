@@ -1,9 +1,9 @@
 //! Starts and meetings that simulated runs lack: wrong settings, older releases and backups.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod former;
 mod founding;
 mod joining;
-mod older;
 mod sessions;
 mod snapshots;
 mod starts;

@@ -110,8 +110,8 @@ pub struct HostStatus {
 impl Host {
     /// Name of the log that a [`Node`] without a host has left in the directory, or would.
     ///
-    /// It keeps its own journal and connections, so it needs no migration, and its other members may be single nodes and older
-    /// programs. It founds as [`NodeBuilder::repairs`](crate::NodeBuilder::repairs) says.
+    /// It keeps its own journal and connections, so it needs no migration, and its other members
+    /// may be single nodes. It founds as [`NodeBuilder::repairs`](crate::NodeBuilder::repairs) says.
     pub const FIRST_LOG: &'static str = ".";
 
     /// Largest number of logs on a host.

@@ -46,7 +46,7 @@ pub(super) struct State {
     pub(super) port: Port,
     pub(super) logs: Arc<Registry>,
     pub(super) memory: Arc<Gauge>,
-    /// `None` until there is a named log, so that older programs can go on with the first, and after the end.
+    /// `None` until there is a named log, and after the end.
     pub(super) shared: Mutex<Option<Arc<SharedParts>>>,
     pub(super) failure: Failure,
     /// `None` after the end.

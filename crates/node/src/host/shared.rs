@@ -5,12 +5,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{ClusterId, Incarnation, Life, NodeId};
+use quorate_core::{ClusterId, Life, NodeId};
 use quorate_engine::{Settings, open_beside_first_log};
 use quorate_journal::JournalError;
-use quorate_transport::{
-    CredentialVerifier, Encounter, PeerRefused, PeerVerifier, Port, PortUser, Transport, Verdict,
-};
+use quorate_transport::{CredentialVerifier, Encounter, Port, PortUser, Transport, Verdict};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tracing::Instrument;
@@ -86,7 +84,7 @@ impl SharedParts {
         let checker = FileChecker::start().map_err(StartError::Thread)?;
         let mut bound = transport_config(config);
         (bound.incarnation, bound.life) = identity;
-        (bound.cluster, bound.versions.oldest) = (cluster, 3);
+        bound.cluster = cluster;
         let verifier = Arc::new(HostVerifier {
             cluster,
             id: config.id,
@@ -231,25 +229,4 @@ impl CredentialVerifier for HostVerifier {
         }
         verdict
     }
-
-    fn check_older(&self, _: NodeId, _: Incarnation) -> Verdict {
-        Verdict::default()
-    }
-}
-
-/// No host speaks the wire versions of these calls.
-impl PeerVerifier for HostVerifier {
-    fn credentials(&self) -> Option<&dyn CredentialVerifier> {
-        Some(self)
-    }
-
-    fn admit(&self, _: NodeId, _: Incarnation) -> Result<(), PeerRefused> {
-        Err(PeerRefused::Unable)
-    }
-
-    fn recognise(&self, _: NodeId, _: Incarnation) -> Result<(), PeerRefused> {
-        Err(PeerRefused::Unable)
-    }
-
-    fn on_disowned(&self, _: NodeId) {}
 }

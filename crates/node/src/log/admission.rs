@@ -8,13 +8,10 @@ use bytes::Bytes;
 use quorate_core::parts::MemberMap;
 use quorate_core::{Incarnation, Instant, Life, NodeId, StateMachine};
 use quorate_engine::{
-    Admission, Credentials, Ending, FoundingError, HistoryStatus, OlderIntroduction, Outcome,
-    Standing, View,
+    Admission, Credentials, Ending, FoundingError, HistoryStatus, Outcome, Standing, View,
 };
-use quorate_journal::{JournalError, PeerDiskCheck};
-use quorate_transport::{
-    CredentialVerifier, Encounter, Introduction, PeerRefused, PeerVerifier, Verdict,
-};
+use quorate_journal::JournalError;
+use quorate_transport::{CredentialVerifier, Encounter, Verdict};
 use tokio::sync::watch;
 use tokio::time::{self, sleep_until, timeout};
 use tracing::{Instrument, Span};
@@ -379,59 +376,5 @@ impl CredentialVerifier for Verifier {
             (peer.is_incoming, peer.answering),
             theirs,
         )
-    }
-
-    fn check_older(&self, id: NodeId, disk: Incarnation) -> Verdict {
-        self.call(|admission, _| admission.meet_older(id, disk))
-    }
-}
-
-/// Peers of wire versions 1 and 2.
-impl PeerVerifier for Verifier {
-    fn credentials(&self) -> Option<&dyn CredentialVerifier> {
-        Some(self)
-    }
-
-    fn admit(&self, id: NodeId, incarnation: Incarnation) -> Result<(), PeerRefused> {
-        self.recognise(id, incarnation)
-    }
-
-    fn recognise(&self, id: NodeId, incarnation: Incarnation) -> Result<(), PeerRefused> {
-        self.note_disk(id, incarnation);
-        let admission = self.lock();
-        match admission
-            .as_ref()
-            .map(|one| one.recognise_older(id, incarnation))
-        {
-            Some(PeerDiskCheck::Same) => Ok(()),
-            Some(PeerDiskCheck::Other(known)) => Err(PeerRefused::OtherDisk { known }),
-            Some(PeerDiskCheck::NoRoom) | None => Err(PeerRefused::Unable),
-        }
-    }
-
-    fn on_disowned(&self, by: NodeId) {
-        self.call(|admission, _| admission.on_refused_by_older(by));
-    }
-
-    fn introduce_to(&self, id: NodeId) -> Introduction {
-        let own = self.lock().as_ref().map(|one| one.introduce_to_older(id));
-        let own = own.unwrap_or_default();
-        let mut told = Introduction::default();
-        (told.founders, told.joined, told.settled) = (own.founders, own.joined, own.settled);
-        (told.known, told.former) = (own.known, own.former);
-        told
-    }
-
-    fn accepts(&self, id: NodeId, told: &Introduction) -> bool {
-        let (told, mut theirs) = (told.clone(), OlderIntroduction::default());
-        (theirs.founders, theirs.joined, theirs.settled) =
-            (told.founders, told.joined, told.settled);
-        (theirs.known, theirs.former) = (told.known, told.former);
-        let verdict = self.call(|admission, _| {
-            let mut outcome = Outcome::default();
-            outcome.accepted = admission.hear_older(id, &theirs);
-            Ok(outcome)
-        });
-        verdict.accepted
     }
 }

@@ -10,7 +10,7 @@ use quorate_core::{NodeId, StateMachine};
 
 use crate::log::node::Node;
 
-/// Tags of the fields behind the credentials, in their order. Version 0.1.2 reads only the first.
+/// Tags of the fields behind the credentials, in their order.
 const CONTACT: u8 = 1;
 const ALIAS: u8 = 2;
 const REPORT: u8 = 3;
@@ -93,7 +93,7 @@ impl<S: StateMachine> Node<S> {
     }
 
     /// Tells a contact together with a second text of up to 255 bytes, such as a host name beside
-    /// an address. Members of version 0.1.2 get only the contact.
+    /// an address.
     ///
     /// # Cancel safety
     /// A cancelled call may still be carried out. It is safe to repeat.
@@ -117,14 +117,13 @@ impl<S: StateMachine> Node<S> {
         }
     }
 
-    /// Returns the last report of a member. Older programs tell none.
+    /// Returns the last report of a member.
     #[doc(hidden)]
     pub fn report(&self, id: NodeId) -> Option<Vec<u8>> {
         Some(self.known_contact(id)?.report).filter(|report| !report.is_empty())
     }
 
-    /// Returns the contact that a member had when this one last met it. Members of version 0.1.1 and
-    /// before have none.
+    /// Returns the contact that a member had when this one last met it.
     pub fn contact(&self, id: NodeId) -> Option<String> {
         Some(self.known_contact(id)?.text).filter(|it| !it.is_empty())
     }

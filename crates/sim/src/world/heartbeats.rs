@@ -24,7 +24,7 @@ pub(super) struct HostHeartbeat {
 }
 
 impl World<'_> {
-    /// Returns `false` for a host that behaves as older programs do. Some runs have one.
+    /// Returns `false` for a host without heartbeats of its own, like a single node. Some runs have one.
     pub(super) fn vouches(&self, host: usize) -> bool {
         self.family == Family::Hosts && (self.plan.seed % 7 != 3 || self.hosts[host].member != 1)
     }

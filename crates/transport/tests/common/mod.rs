@@ -111,7 +111,7 @@ pub(crate) fn number(received: &Received) -> u64 {
 /// Encodes a control frame by hand, as described in `crates/transport/FORMAT.md`.
 pub(crate) fn raw_frame(payload: &[u8]) -> Vec<u8> {
     let mut bytes = (payload.len() as u32).to_le_bytes().to_vec();
-    bytes.extend([1, 0, 0, 0]);
+    bytes.extend([3, 0, 0, 0]);
     bytes.extend(crc32c::crc32c(payload).to_le_bytes());
     bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
     bytes.extend(payload);

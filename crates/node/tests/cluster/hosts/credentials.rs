@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use quorate_core::{Incarnation, Life};
+use quorate_core::Life;
 use quorate_transport::{
-    CredentialVerifier, Encounter, Lane, PeerRefused, PeerVerifier, Port, PortUser, Received, Sink,
-    Transport, TransportConfig, Verdict,
+    CredentialVerifier, Encounter, Lane, Port, PortUser, Received, Sink, Transport,
+    TransportConfig, Verdict,
 };
 
 use super::*;
@@ -57,26 +57,6 @@ impl CredentialVerifier for Recorder {
         verdict.accepted = true;
         verdict
     }
-
-    fn check_older(&self, _: NodeId, _: Incarnation) -> Verdict {
-        Verdict::default()
-    }
-}
-
-impl PeerVerifier for Recorder {
-    fn credentials(&self) -> Option<&dyn CredentialVerifier> {
-        Some(self)
-    }
-
-    fn admit(&self, _: NodeId, _: Incarnation) -> Result<(), PeerRefused> {
-        Err(PeerRefused::Unable)
-    }
-
-    fn recognise(&self, _: NodeId, _: Incarnation) -> Result<(), PeerRefused> {
-        Err(PeerRefused::Unable)
-    }
-
-    fn on_disowned(&self, _: NodeId) {}
 }
 
 impl Sink for Recorder {
