@@ -48,8 +48,8 @@ mod store;
 pub use engine::*;
 pub use error::RecoveryError;
 pub use history::{
-    Admission, Credentials, Ending, FoundingError, HistoryId, HistoryStatus, OlderIntroduction,
-    Outcome, Standing, StoredHistory, View, open_beside_first_log,
+    Admission, Credentials, Ending, FoundingError, HistoryId, HistoryStatus, Outcome, Standing,
+    StoredHistory, View, open_beside_first_log,
 };
 pub use logs::{
     FrameHeader, Greeting, InvalidName, LogDirectory, LogDisk, LogFrame, LogName, LogPeers,

@@ -41,9 +41,9 @@ pub struct Settings {
     pub may_found: bool,
     /// Quiet time after which the log [rests](quorate_replica::Replica::rest_after). Default: never.
     pub rests_after: Option<Duration>,
-    /// `true` if the log is in a catalog that no program up to commit `6edbacbe` can run. Sessions
-    /// then get random ids although some members were never heard, and it is up to the catalog to
-    /// begin a lost log in memory again. Default: `false`.
+    /// `true` if the log is in a catalog that was not inherited from a former format. Sessions then
+    /// get random ids although some members were never heard, and it is up to the catalog to begin
+    /// a lost log in memory again. Default: `false`.
     #[doc(hidden)]
     pub has_catalog: bool,
     /// `false` if a sole founder founds at once although it `repairs`.

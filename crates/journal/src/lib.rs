@@ -88,7 +88,7 @@ pub use host_mark::{create_marker, mark_beside_logs};
 pub use inspect::{Inspection, Row, SegmentItem, inspect, inspect_remains, read_payload};
 pub use journal::Journal;
 pub use mem::{DiskFault, MemDisk, MemFile, UnsyncedPart};
-pub use peer_disks::{PeerDiskCheck, PeerDisks};
+pub use peer_disks::PeerDisks;
 pub use quorate_core::{Durability, UnknownDurability};
 pub use records::{RecordLocation, Records};
 pub use recover::Recovery;

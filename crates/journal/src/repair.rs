@@ -349,7 +349,7 @@ mod tests {
         journal.sync().expect("the disk works");
         let (cluster, id) = OWNER;
         let mut peers = PeerDisks::open(disk.clone(), cluster, id, found.incarnation).expect("new");
-        peers.check(NodeId(3), Incarnation(30)).expect("works");
+        peers.replace(NodeId(3), Incarnation(30)).expect("works");
         let founders = Founders::new(&[2, 3, 4].map(NodeId), &[]);
         let mut file =
             FoundersFile::open(disk.clone(), cluster, id, found.incarnation).expect("new");

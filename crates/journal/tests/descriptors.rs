@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use crate::common::{entry, spawn};
 use quorate_core::{ClusterId, Epoch, Incarnation, Mark, NodeId, Position};
-use quorate_journal::{
-    Disk, JournalEvent, MemDisk, MemFile, PeerDiskCheck, PeerDisks, SnapshotStore,
-};
+use quorate_journal::{Disk, JournalEvent, MemDisk, MemFile, PeerDisks, SnapshotStore};
 
 /// Disk on which no file can be opened while `exhausted` is set.
 #[derive(Clone)]
@@ -119,11 +117,9 @@ fn snapshots_and_peers_without_descriptors_are_tried_again() {
     for error in errors {
         assert!(!error.is_fatal(), "{error}");
     }
-    let met = book.check(NodeId(2), Incarnation(2)).unwrap();
-    assert_eq!(met, PeerDiskCheck::NoRoom);
+    assert!(!book.replace(NodeId(2), Incarnation(2)).unwrap());
 
     disk.set(false);
     assert_eq!(&store.read_chunk(&snapshot, 0, 5).unwrap()[..], b"state");
-    let met = book.check(NodeId(2), Incarnation(2)).unwrap();
-    assert_eq!(met, PeerDiskCheck::Same);
+    assert!(book.replace(NodeId(2), Incarnation(2)).unwrap());
 }

@@ -197,9 +197,7 @@ impl<L: ReplicatedLog + Send, S: StateMachine> TypedEngine<L, S> {
         if let Some(trip) = replica.log().too_far() {
             io.warn_of_short_timeout(trip, replica.is_host_overloaded());
         }
-        let version = replica.machine().version_in_use();
         publisher.publish_burst(replica.burst_bytes());
-        io.require_version(version, replica.has_switched());
         publisher.publish(&mut |published| {
             self.describe(io, published);
             io.stages.note(&published.copy);

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_core::{
-    Instant, LastSegment, Mark, NodeId, Participation, Position, Report, SenderInfo, SnapshotMeta,
+    Instant, LastSegment, Mark, NodeId, Participation, Position, Report, SnapshotMeta,
 };
 use quorate_engine::{Accepting, Counters, End, Io, Outgoing, Pressure, Standing, Update};
 use quorate_journal::{JournalError, JournalRecord};
@@ -138,11 +138,7 @@ impl Io for LogIo {
         // The peer may come back with another program, or without its data, before the frame is
         // sent. So only this connection may take it.
         let connection = self.connections.transport().connection(to, lane);
-        if connection.version() < 2 {
-            message.info = SenderInfo::default();
-        } else {
-            message.info.met_former = self.verifier.0.met_former(to);
-        }
+        message.info.met_former = self.verifier.0.met_former(to);
         let mut encoded = message.encode();
         if let Addressing::Wrapped(header, name) = addressing {
             encoded.head = header.wrap(name, &encoded.head);
@@ -342,15 +338,6 @@ impl LogIo {
     pub(crate) fn warn_of_short_timeout(&mut self, trip: Duration, is_late: bool) {
         if !std::mem::replace(&mut self.notes.has_warned_of_short_timeout, true) && !is_late {
             warn_of_round_trip(trip);
-        }
-    }
-
-    /// Refuses programs that would skip commands of the `version` in use.
-    pub(crate) fn require_version(&self, version: u16, has_switched: bool) {
-        if has_switched {
-            self.connections.transport().require_version(3);
-        } else if version > 1 {
-            self.connections.transport().require_version(2);
         }
     }
 
