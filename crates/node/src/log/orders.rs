@@ -123,7 +123,7 @@ impl From<Rejection> for OrderError {
 pub(crate) type Outcome<T> = oneshot::Sender<Result<T, OrderError>>;
 
 /// Request of an operator.
-pub enum Order {
+pub(crate) enum Order {
     Promote {
         round: Option<u64>,
         force: bool,

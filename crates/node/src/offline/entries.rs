@@ -25,6 +25,7 @@ pub struct Run {
     pub epoch: Epoch,
     /// As [`ReplicatedLog::ballot_at`].
     pub ballot: Option<Epoch>,
+    /// The entries.
     pub batch: Batch,
 }
 
