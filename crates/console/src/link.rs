@@ -172,7 +172,7 @@ impl Peer {
     }
 
     pub(crate) async fn send(&self, frame: &Frame) -> Result {
-        let bytes = postcard::to_allocvec(frame).expect("texts and numbers can be encoded");
+        let bytes = postcard::to_vec(frame).expect("texts and numbers can be encoded");
         let send = async { self.writer.lock().await.send(Bytes::from(bytes)).await };
         let outcome = self.closed.run_until_cancelled(send).await;
         outcome.and_then(Result::ok).ok_or_else(lost)
@@ -250,7 +250,7 @@ fn frames_have_these_bytes() {
         ),
     ];
     for (frame, bytes) in golden {
-        assert_eq!(postcard::to_allocvec(&frame).as_deref(), Ok(bytes));
+        assert_eq!(postcard::to_vec(&frame).as_deref(), Ok(bytes));
         assert_eq!(postcard::from_bytes(bytes), Ok(frame));
     }
 }

@@ -6,7 +6,6 @@ mod join;
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::fmt;
 
 use bytes::Bytes;
@@ -151,7 +150,7 @@ impl Batch {
 
     /// Creates a batch that sets the members from its position on.
     pub fn configuration(configuration: &Configuration) -> Self {
-        let body = postcard::to_extend(configuration, Vec::new())
+        let body = postcard::to_vec(configuration)
             .expect("a vector takes all, and these types serialize without failing");
         Self::one(CommandId::default(), body.into()).of_kind(BatchKind::Configuration)
     }

@@ -10,6 +10,7 @@
 //! visits them. So a body is never copied: it is one slice of a vectored write, and one slice of the read buffer.
 
 use alloc::vec::Vec;
+use core::convert::Infallible;
 
 use bytes::{Buf, Bytes};
 use serde::Serialize;
@@ -33,7 +34,7 @@ pub struct Encoded {
     /// Length and header.
     pub head: Bytes,
     /// Bodies, shared with their batches. Empty ones are left out.
-    pub bodies: SmallVec<[Bytes; 2]>,
+    pub bodies: SmallVec<Bytes, 2>,
 }
 
 impl Encoded {
@@ -102,12 +103,15 @@ pub fn encode_with_info<T: Serialize + VisitBatches>(value: &T, info: &SenderInf
     Encoded { head, bodies }
 }
 
+/// Error of postcard when it writes to memory.
+pub(crate) type WriteError = postcard::SerializerError<Infallible, Infallible>;
+
 /// Appends postcard's encoding of `value` to `bytes`.
-pub fn append<T: Serialize + ?Sized>(value: &T, bytes: &mut Vec<u8>) -> postcard::Result<()> {
+pub fn append<T: Serialize + ?Sized>(value: &T, bytes: &mut Vec<u8>) -> Result<(), WriteError> {
     postcard::serialize_with_flavor(value, Appender(bytes))
 }
 
-/// Output for postcard. That of `to_extend` copies even a long text byte by byte.
+/// Output for postcard. A plain vector calls `memcpy` even for a short number.
 struct Appender<'a>(&'a mut Vec<u8>);
 
 impl Appender<'_> {
@@ -119,9 +123,11 @@ impl Appender<'_> {
 
 impl postcard::ser_flavors::Flavor for Appender<'_> {
     type Output = ();
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
     #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.0.push(byte);
         Ok(())
     }
@@ -131,7 +137,7 @@ impl postcard::ser_flavors::Flavor for Appender<'_> {
         clippy::inline_always,
         reason = "postcard's loop over a number then knows the arm"
     )]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         // Most are numbers, times and ids. With a constant length, they need no call of `memcpy`.
         match bytes.len() {
             1 => self.0.push(bytes[0]),
@@ -147,7 +153,7 @@ impl postcard::ser_flavors::Flavor for Appender<'_> {
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<()> {
+    fn finalize(self) -> Result<(), Infallible> {
         Ok(())
     }
 }

@@ -69,7 +69,7 @@ impl Generation {
 
     /// Appends it as fields with this tag.
     pub fn append_to(&self, bytes: &mut Vec<u8>, tag: u8) {
-        let value = postcard::to_extend(self, Vec::new())
+        let value = postcard::to_vec(self)
             .expect("a vector takes all, and these types serialize without failing");
         fields::push_parts(bytes, tag, &value);
     }

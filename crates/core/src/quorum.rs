@@ -113,7 +113,7 @@ impl Quorum {
         self.halves()
             .map(|(members, size)| {
                 // An insertion sort, highest first, is the quickest for so few.
-                let mut values = SmallVec::<[T; 8]>::new();
+                let mut values = SmallVec::<T, 8>::new();
                 for (mut at, member) in members.iter().enumerate() {
                     values.push(of(*member));
                     let values = values.as_mut_slice();

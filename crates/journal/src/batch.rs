@@ -21,7 +21,7 @@ pub struct JournalRecord {
     /// First part of the payload.
     pub head: Bytes,
     /// Other parts of the payload. Large ones are copied once, on their way to the disk.
-    pub bodies: SmallVec<[Bytes; 2]>,
+    pub bodies: SmallVec<Bytes, 2>,
 }
 
 impl JournalRecord {

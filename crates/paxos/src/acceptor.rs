@@ -102,7 +102,7 @@ impl Acceptor {
     }
 
     /// Accepts values in the promised ballot. `mark` is their record.
-    pub(crate) fn accept(&mut self, first: Position, values: &SmallVec<[Value; 1]>, mark: Mark) {
+    pub(crate) fn accept(&mut self, first: Position, values: &SmallVec<Value, 1>, mark: Mark) {
         let mut at = first;
         for value in values {
             self.slots.put(at, self.promised, value.clone(), mark);

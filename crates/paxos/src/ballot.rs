@@ -150,10 +150,10 @@ pub(crate) fn slots(values: &[Value]) -> u64 {
 /// Returns the part of consecutive values in `low..=high`, and its first slot. The values begin at `first`.
 pub(crate) fn clip(
     first: Position,
-    values: SmallVec<[Value; 1]>,
+    values: SmallVec<Value, 1>,
     low: Position,
     high: Position,
-) -> (Position, SmallVec<[Value; 1]>) {
+) -> (Position, SmallVec<Value, 1>) {
     let end = first.plus(slots(&values));
     if first >= low && end.prev() <= high {
         return (first, values);
@@ -172,7 +172,7 @@ pub(crate) fn clip(
 }
 
 /// Joins neighboring small batches that were first proposed in the same ballot.
-pub(crate) fn join(values: SmallVec<[Value; 1]>) -> SmallVec<[Value; 1]> {
+pub(crate) fn join(values: SmallVec<Value, 1>) -> SmallVec<Value, 1> {
     if values.len() < 2 {
         return values;
     }

@@ -72,7 +72,7 @@ impl Paxos {
         now: Instant,
         (from, ballot, chosen): (NodeId, Ballot, Position),
         first: Position,
-        values: SmallVec<[Value; 1]>,
+        values: SmallVec<Value, 1>,
         out: &mut Out,
     ) {
         if !self.follow(now, from, ballot, out) {

@@ -10,7 +10,7 @@ use quorate_core::{
     Batch, BatchKind, Credit, Instant, NodeId, Output, Position, Proposals, Ranges, Rejection,
     Ticket,
 };
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::ballot::POSITION_MAX;
 use crate::members::Members;
@@ -105,7 +105,7 @@ impl Paxos {
             }
             _ => {
                 let born = self.acceptor.promised();
-                self.propose(now, smallvec![Value { born, batch }], out);
+                self.propose(now, [Value { born, batch }].into(), out);
             }
         }
     }
@@ -113,7 +113,7 @@ impl Paxos {
     /// Proposes the batches that were held back, because another input follows.
     pub(crate) fn propose_together(&mut self, now: Instant, out: &mut Out) {
         if let Proposer::Leading(leading) = &mut self.proposer
-            && let Some(batches) = leading.proposals.take::<SmallVec<[Batch; 1]>>()
+            && let Some(batches) = leading.proposals.take::<SmallVec<Batch, 1>>()
         {
             let born = self.acceptor.promised();
             let values = batches.into_iter().map(|batch| Value { born, batch });
@@ -122,7 +122,7 @@ impl Paxos {
     }
 
     /// Proposes values in the next slots.
-    pub(crate) fn propose(&mut self, now: Instant, values: SmallVec<[Value; 1]>, out: &mut Out) {
+    pub(crate) fn propose(&mut self, now: Instant, values: SmallVec<Value, 1>, out: &mut Out) {
         // Slots after a configuration need the quorums of that configuration, which may not have promised this ballot.
         assert!(!self.is_closed(), "nothing is proposed behind a stop-sign");
         let first = self.acceptor.slots.last().next();
@@ -267,7 +267,7 @@ impl Paxos {
         let next = self.acceptor.slots.settled().next().get();
         let own = self.acceptor.taken();
         let all = leading.peers.iter().map(|peer| &peer.taken);
-        let mut cuts: SmallVec<[u64; 16]> = SmallVec::new();
+        let mut cuts: SmallVec<u64, 16> = SmallVec::new();
         for (start, end) in all.chain([own]).flat_map(Ranges::runs) {
             if *end > next {
                 cuts.extend([(*start).max(next), *end]);

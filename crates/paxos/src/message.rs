@@ -64,7 +64,7 @@ pub enum Message {
         /// Slot of the first value.
         first: Position,
         /// Values of consecutive slots.
-        values: SmallVec<[Value; 1]>,
+        values: SmallVec<Value, 1>,
     },
     /// Phase 2b: all accepted slots of the sender. Also answers [`Message::Heartbeat`].
     Accepted(Accepted),
@@ -176,7 +176,7 @@ pub struct Accepted {
     /// Last slot that the sender has delivered.
     pub chosen: Position,
     /// Accepted slots after `chosen`, as half-open ranges. At most [`Accepted::RUNS_MAX`], the first ones.
-    pub taken: SmallVec<[(u64, u64); 2]>,
+    pub taken: SmallVec<(u64, u64), 2>,
 }
 
 impl Accepted {
@@ -184,7 +184,7 @@ impl Accepted {
     pub const RUNS_MAX: usize = 32;
 
     /// Returns the ranges of `taken` after `chosen`.
-    pub(crate) fn runs(taken: &Ranges, chosen: Position) -> SmallVec<[(u64, u64); 2]> {
+    pub(crate) fn runs(taken: &Ranges, chosen: Position) -> SmallVec<(u64, u64), 2> {
         let next = chosen.next().get();
         let behind = taken.runs().iter().filter(|run| run.1 > next);
         let cut = behind.map(|run| (run.0.max(next), run.1));

@@ -79,7 +79,7 @@ impl Paxos {
     }
 
     /// Accepts values in the promised ballot.
-    pub(crate) fn accept(&mut self, first: Position, values: SmallVec<[Value; 1]>, out: &mut Out) {
+    pub(crate) fn accept(&mut self, first: Position, values: SmallVec<Value, 1>, out: &mut Out) {
         let mark = self.disk.next();
         self.acceptor.accept(first, &values, mark);
         let record = Record::Accept {

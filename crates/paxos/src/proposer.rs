@@ -291,7 +291,7 @@ impl Paxos {
 #[derive(Default)]
 struct Proposal {
     first: Position,
-    values: SmallVec<[Value; 1]>,
+    values: SmallVec<Value, 1>,
     weight: u64,
 }
 

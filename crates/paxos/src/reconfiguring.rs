@@ -46,8 +46,6 @@ use quorate_core::{
     Change, ChangeError, Configuration, Instant, Output, Position, Rejection, Report, Ticket,
 };
 
-use smallvec::smallvec;
-
 use crate::Value;
 use crate::paxos::{Out, Paxos};
 use crate::peer::Peer;
@@ -66,7 +64,7 @@ impl Paxos {
             Err(why) => return out.push(Output::Reject { ticket, why }),
         };
         let at = self.acceptor.slots.last().next();
-        self.propose(now, smallvec![value], out);
+        self.propose(now, [value].into(), out);
         if let Proposer::Leading(leading) = &mut self.proposer {
             let asked = Some(ticket);
             leading.stop = Some(Stop { at, asked });

@@ -34,7 +34,7 @@ pub enum Record {
         /// Slot of the first value.
         first: Position,
         /// Values of consecutive slots.
-        values: SmallVec<[Value; 1]>,
+        values: SmallVec<Value, 1>,
     },
     /// Slots up to `base` are deleted, because a snapshot covers them. Later slots stay.
     ///

@@ -172,7 +172,7 @@ impl Replay {
         mark: Mark,
         ballot: Ballot,
         first: Position,
-        values: &SmallVec<[Value; 1]>,
+        values: &SmallVec<Value, 1>,
     ) -> Result<(), &'static str> {
         let rises = ballot > self.promised && !self.whole && ballot.is_used();
         if ballot != self.promised && !rises {

@@ -188,7 +188,7 @@ impl Slots {
         if low == high {
             return;
         }
-        let mut rest: SmallVec<[Held; 2]> = SmallVec::new();
+        let mut rest: SmallVec<Held, 2> = SmallVec::new();
         for held in self.runs.drain(low..high) {
             assert!(
                 held.ballot <= ballot,
@@ -280,12 +280,7 @@ impl Slots {
 
     /// Returns consecutive values from `first` to `last`, with small batches joined: as many as fit into `budget`, at least
     /// one.
-    pub(crate) fn read(
-        &self,
-        first: Position,
-        last: Position,
-        budget: u64,
-    ) -> SmallVec<[Value; 1]> {
+    pub(crate) fn read(&self, first: Position, last: Position, budget: u64) -> SmallVec<Value, 1> {
         let mut values = SmallVec::new();
         let (mut at, mut left) = (first, budget);
         for held in self.runs.range(self.index_from(first)..) {

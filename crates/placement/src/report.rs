@@ -490,7 +490,7 @@ impl Message {
 }
 
 fn append(value: &impl Serialize, bytes: Vec<u8>) -> Vec<u8> {
-    postcard::to_extend(value, bytes).expect("numbers and lists can be encoded")
+    postcard::serialize_with_flavor(value, bytes).expect("numbers and lists can be encoded")
 }
 
 /// Returns the FNV-1a hash of a name.

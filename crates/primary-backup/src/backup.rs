@@ -62,7 +62,7 @@ impl PrimaryBackup {
     /// A full log takes no new entries, as if they were lost: the primary sends them again, one message at a time. Entries
     /// that the log has already are still compared, and replaced where they differ. Otherwise they could never be known to
     /// be committed, applied, and compacted to make room.
-    fn fitting(&self, prev: Position, runs: SmallVec<[Run; 1]>) -> SmallVec<[Run; 1]> {
+    fn fitting(&self, prev: Position, runs: SmallVec<Run, 1>) -> SmallVec<Run, 1> {
         let fits = self.log.bytes() < self.config.log_bytes_max;
         if self.disk.room && (fits || self.is_primarys() || self.before_spare() > 0) {
             return runs;
@@ -91,7 +91,7 @@ impl PrimaryBackup {
         &mut self,
         from: NodeId,
         prev: Point,
-        runs: SmallVec<[Run; 1]>,
+        runs: SmallVec<Run, 1>,
         out: &mut Out,
     ) -> Option<bool> {
         let asked = prev;
@@ -189,7 +189,7 @@ impl PrimaryBackup {
     }
 
     /// Appends entries after the last one, in memory and with one record.
-    pub(crate) fn extend(&mut self, prev: Point, runs: SmallVec<[Run; 1]>, out: &mut Out) {
+    pub(crate) fn extend(&mut self, prev: Point, runs: SmallVec<Run, 1>, out: &mut Out) {
         debug_assert!(length(&runs) > 0, "there is something to append");
         self.started_with = None;
         let mark = self.disk.next();

@@ -18,7 +18,6 @@ use quorate_core::{
     Batch, Change, ChangeError, Configuration, Instant, NodeId, Output, PeerStatus, Rejection,
     Report, Ticket,
 };
-use smallvec::smallvec;
 
 use crate::member::{Out, PrimaryBackup};
 use crate::peer::Peer;
@@ -72,7 +71,7 @@ impl PrimaryBackup {
     fn append_configuration(&mut self, now: Instant, next: &Configuration, out: &mut Out) {
         let epoch = self.agreed.standing.epoch;
         let batch = Batch::configuration(next);
-        self.append_own(now, smallvec![Run { epoch, batch }], out);
+        self.append_own(now, [Run { epoch, batch }].into(), out);
     }
 
     /// Puts the configuration in the last entry in force, committed or not.

@@ -132,7 +132,7 @@ pub struct Append {
     /// Commit index of the primary.
     pub commit: Position,
     /// The entries, without gaps and with epochs that never fall. Empty: a question.
-    pub runs: SmallVec<[Run; 1]>,
+    pub runs: SmallVec<Run, 1>,
 }
 
 /// Batch with the epoch in which it was proposed.
@@ -218,8 +218,8 @@ pub(crate) fn length(runs: &[Run]) -> u64 {
 }
 
 /// Returns the first `count` positions of these.
-pub(crate) fn first(mut runs: SmallVec<[Run; 1]>, mut count: u64) -> SmallVec<[Run; 1]> {
-    runs.retain(|run| {
+pub(crate) fn first(mut runs: SmallVec<Run, 1>, mut count: u64) -> SmallVec<Run, 1> {
+    runs.retain_mut(|run| {
         let taken = run.batch.len().min(count);
         if taken > 0 && taken < run.batch.len() {
             run.batch = run.batch.slice(0, taken);
@@ -231,7 +231,7 @@ pub(crate) fn first(mut runs: SmallVec<[Run; 1]>, mut count: u64) -> SmallVec<[R
 }
 
 /// Returns these without their first `count` positions.
-pub(crate) fn without(runs: SmallVec<[Run; 1]>, mut count: u64) -> SmallVec<[Run; 1]> {
+pub(crate) fn without(runs: SmallVec<Run, 1>, mut count: u64) -> SmallVec<Run, 1> {
     let mut rest = SmallVec::new();
     for mut run in runs {
         let length = run.batch.len();
@@ -470,8 +470,8 @@ pub(crate) fn write_runs(f: &mut fmt::Formatter<'_>, prev: Position, runs: &[Run
 pub(crate) fn behind_base(
     log: &ChainedLog,
     prev: Point,
-    runs: SmallVec<[Run; 1]>,
-) -> Option<(Point, SmallVec<[Run; 1]>)> {
+    runs: SmallVec<Run, 1>,
+) -> Option<(Point, SmallVec<Run, 1>)> {
     let base = Point::from(log.base());
     if prev.position >= base.position {
         return Some((prev, runs));

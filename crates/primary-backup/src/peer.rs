@@ -129,8 +129,7 @@ impl Peer {
                 .log
                 .read(next, budget.min(view.config.append_bytes_max));
             let (prev, runs) = read.expect("next lies behind the base and not beyond the end");
-            let runs: SmallVec<[Run; 1]> =
-                runs.map(|(epoch, batch)| Run { epoch, batch }).collect();
+            let runs: SmallVec<Run, 1> = runs.map(|(epoch, batch)| Run { epoch, batch }).collect();
             let end = prev.position.plus(length(&runs));
             let bytes = runs.iter().map(|run| run.batch.bytes()).sum();
             credit.spend(bytes);

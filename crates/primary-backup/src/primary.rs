@@ -7,7 +7,7 @@ use quorate_core::{
     Batch, BatchKind, Credit, Instant, NodeId, Output, Position, Rejection, SnapshotMeta, Ticket,
     Timestamp, WriteAck,
 };
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::Run;
 use crate::epoch::POSITION_MAX;
@@ -37,7 +37,7 @@ impl PrimaryBackup {
             }
             _ => {
                 let epoch = self.agreed.standing.epoch;
-                self.append_own(now, smallvec![Run { epoch, batch }], out);
+                self.append_own(now, [Run { epoch, batch }].into(), out);
             }
         }
     }
@@ -45,7 +45,7 @@ impl PrimaryBackup {
     /// Appends the collected proposals, because another input follows.
     pub(crate) fn append_proposals(&mut self, now: Instant, out: &mut Out) {
         if let Role::Primary(primary) = &mut self.role
-            && let Some(batches) = primary.proposals.take::<SmallVec<[Batch; 1]>>()
+            && let Some(batches) = primary.proposals.take::<SmallVec<Batch, 1>>()
         {
             let epoch = self.agreed.standing.epoch;
             let runs = batches.into_iter().map(|batch| Run { epoch, batch });
@@ -99,7 +99,7 @@ impl PrimaryBackup {
     }
 
     /// Appends batches of this epoch. They go to the own disk and to all backups at once.
-    pub(crate) fn append_own(&mut self, now: Instant, runs: SmallVec<[Run; 1]>, out: &mut Out) {
+    pub(crate) fn append_own(&mut self, now: Instant, runs: SmallVec<Run, 1>, out: &mut Out) {
         self.extend(self.last(), runs, out);
         let advanced = self.advance_commit(out);
         self.pump_all(now, out);

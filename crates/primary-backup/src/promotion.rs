@@ -153,7 +153,7 @@ impl PrimaryBackup {
         // A primary that has answered serves again while others are waited for, so it is not asked again.
         let skips = campaign.late && campaign.cause != Cause::Start;
         let answered = campaign.answers.iter().filter(|_| skips);
-        let answered: SmallVec<[NodeId; 8]> = answered.map(|(id, _)| *id).collect();
+        let answered: SmallVec<NodeId, 8> = answered.map(|(id, _)| *id).collect();
         let question = if fencing {
             Message::Fence { epoch }
         } else {

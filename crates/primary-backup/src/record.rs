@@ -27,7 +27,7 @@ pub enum Record {
         /// Entry before the first one.
         prev: Point,
         /// Appended entries.
-        runs: SmallVec<[Run; 1]>,
+        runs: SmallVec<Run, 1>,
     },
     /// Entries up to `base` are compacted. Later ones stay.
     ///

@@ -298,7 +298,7 @@ pub(crate) struct State {
     /// `true` if the journal does not know yet that the log begins after the newest snapshot.
     pub(crate) unwritten: bool,
     /// The last few snapshots that this member began to fetch, under any primary.
-    pub(crate) sought: SmallVec<[Offer; 1]>,
+    pub(crate) sought: SmallVec<Offer, 1>,
     pub(crate) kept: Option<Box<KeptOffer>>,
     /// A snapshot that arrived when its primary was none any more. No snapshot that ends before it can be stored beside it.
     /// It may be used once the present primary shows that its log goes through there.

@@ -92,7 +92,7 @@ pub(crate) struct Campaign {
     pub(crate) cause: Cause,
     pub(crate) epoch: Epoch,
     /// The members that have answered, and their last entries.
-    pub(crate) answers: SmallVec<[(NodeId, Point); 8]>,
+    pub(crate) answers: SmallVec<(NodeId, Point), 8>,
     /// The time to ask again.
     pub(crate) due: Instant,
     /// The time of the first question. After a restart, the time at which a quorum had answered.

@@ -181,7 +181,7 @@ impl Member {
     }
 
     fn send(&self, to: NodeId, packet: &Packet) -> Result<()> {
-        let bytes = postcard::to_allocvec(&(self.id, packet))?;
+        let bytes = postcard::to_vec(&(self.id, packet))?;
         let address = self.addresses[to.get() as usize - 1];
         // Raft repeats what is lost.
         let _ = self.socket.send_to(&bytes, address);
@@ -202,7 +202,7 @@ impl Member {
     fn save(&self) -> Result<()> {
         let new = self.path.with_extension("new");
         let mut file = File::create(&new)?;
-        file.write_all(&postcard::to_allocvec(&self.stored)?)?;
+        file.write_all(&postcard::to_vec(&self.stored)?)?;
         file.sync_all()?;
         fs::rename(new, &self.path)?;
         #[cfg(unix)]

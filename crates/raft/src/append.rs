@@ -39,7 +39,7 @@ impl Raft {
     /// A full log takes no new entries, as if they were lost: the leader sends them again, one message at a time. Entries
     /// that the log has already are still compared, and replaced where they differ. Otherwise they could never be known to
     /// be committed, applied, and compacted to make room.
-    fn fitting(&self, prev: Position, runs: SmallVec<[Run; 1]>) -> SmallVec<[Run; 1]> {
+    fn fitting(&self, prev: Position, runs: SmallVec<Run, 1>) -> SmallVec<Run, 1> {
         if self.disk.room && (self.log.bytes() < self.config.log_bytes_max || self.is_leaders()) {
             return runs;
         }
@@ -61,7 +61,7 @@ impl Raft {
         &mut self,
         from: NodeId,
         prev: Point,
-        runs: SmallVec<[Run; 1]>,
+        runs: SmallVec<Run, 1>,
         out: &mut Out,
     ) -> Option<bool> {
         let (prev, runs) = behind_base(&self.log, prev, runs);
@@ -117,7 +117,7 @@ impl Raft {
     }
 
     /// Appends entries after the last one, in memory and with one record.
-    pub(crate) fn extend(&mut self, prev: Point, runs: SmallVec<[Run; 1]>, out: &mut Out) {
+    pub(crate) fn extend(&mut self, prev: Point, runs: SmallVec<Run, 1>, out: &mut Out) {
         let mark = self.disk.next();
         for run in &runs {
             self.log.append(run.term.epoch(), run.batch.clone(), mark);

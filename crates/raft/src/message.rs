@@ -149,7 +149,7 @@ pub struct Append {
     /// Commit index of the leader.
     pub commit: Position,
     /// The entries, without gaps and with terms that never fall. Empty: a question.
-    pub runs: SmallVec<[Run; 1]>,
+    pub runs: SmallVec<Run, 1>,
 }
 
 /// A batch and the term of its proposal.
@@ -185,8 +185,8 @@ pub(crate) fn length(runs: &[Run]) -> u64 {
 }
 
 /// Returns the first `count` positions of these.
-pub(crate) fn first(mut runs: SmallVec<[Run; 1]>, mut count: u64) -> SmallVec<[Run; 1]> {
-    runs.retain(|run| {
+pub(crate) fn first(mut runs: SmallVec<Run, 1>, mut count: u64) -> SmallVec<Run, 1> {
+    runs.retain_mut(|run| {
         let taken = run.batch.len().min(count);
         if taken > 0 && taken < run.batch.len() {
             run.batch = run.batch.slice(0, taken);
@@ -198,7 +198,7 @@ pub(crate) fn first(mut runs: SmallVec<[Run; 1]>, mut count: u64) -> SmallVec<[R
 }
 
 /// Returns these without their first `count` positions.
-pub(crate) fn without(mut runs: SmallVec<[Run; 1]>, mut count: u64) -> SmallVec<[Run; 1]> {
+pub(crate) fn without(mut runs: SmallVec<Run, 1>, mut count: u64) -> SmallVec<Run, 1> {
     let mut whole = 0;
     while let Some(run) = runs.get_mut(whole).filter(|_| count > 0) {
         let length = run.batch.len();
@@ -448,8 +448,8 @@ pub(crate) fn write_runs(f: &mut fmt::Formatter<'_>, prev: Position, runs: &[Run
 pub(crate) fn behind_base(
     log: &ChainedLog,
     prev: Point,
-    runs: SmallVec<[Run; 1]>,
-) -> (Point, SmallVec<[Run; 1]>) {
+    runs: SmallVec<Run, 1>,
+) -> (Point, SmallVec<Run, 1>) {
     let base = Point::from(log.base());
     if prev.position >= base.position {
         return (prev, runs);

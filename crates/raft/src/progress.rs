@@ -108,7 +108,7 @@ impl Peer {
                 term: Term::of(epoch),
                 batch,
             });
-            let runs: SmallVec<[Run; 1]> = runs.collect();
+            let runs: SmallVec<Run, 1> = runs.collect();
             let end = prev.position.plus(length(&runs));
             let bytes = runs.iter().map(|run| run.batch.bytes()).sum();
             credit.spend(bytes);

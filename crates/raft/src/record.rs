@@ -29,7 +29,7 @@ pub enum Record {
         /// Entry before the first one.
         prev: Point,
         /// Entries.
-        runs: SmallVec<[Run; 1]>,
+        runs: SmallVec<Run, 1>,
     },
     /// Compacts all entries up to `base`.
     ///

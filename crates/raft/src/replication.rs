@@ -7,7 +7,7 @@ use quorate_core::{
     Batch, BatchKind, Credit, Instant, NodeId, Output, Position, Rejection, SnapshotMeta, Ticket,
     Timestamp,
 };
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::progress::View;
 use crate::raft::{Out, Raft};
@@ -36,7 +36,7 @@ impl Raft {
     /// Appends the collected proposals, because another input has arrived.
     pub(crate) fn append_proposals(&mut self, now: Instant, out: &mut Out) {
         if let Role::Leader(leader) = &mut self.role
-            && let Some(batches) = leader.proposals.take::<SmallVec<[Batch; 1]>>()
+            && let Some(batches) = leader.proposals.take::<SmallVec<Batch, 1>>()
         {
             let term = self.hard.term;
             let runs = batches.into_iter().map(|batch| Run { term, batch });
@@ -86,10 +86,10 @@ impl Raft {
     /// Appends a batch of this term. It goes to the own disk and to all peers at once.
     pub(crate) fn append_own(&mut self, now: Instant, batch: Batch, out: &mut Out) {
         let term = self.hard.term;
-        self.append_runs(now, smallvec![Run { term, batch }], out);
+        self.append_runs(now, [Run { term, batch }].into(), out);
     }
 
-    fn append_runs(&mut self, now: Instant, runs: SmallVec<[Run; 1]>, out: &mut Out) {
+    fn append_runs(&mut self, now: Instant, runs: SmallVec<Run, 1>, out: &mut Out) {
         let (mark, prev) = (self.disk.next(), self.last());
         for run in &runs {
             self.log.append(run.term.epoch(), run.batch.clone(), mark);

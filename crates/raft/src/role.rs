@@ -58,7 +58,7 @@ pub(crate) struct PreCampaign {
 /// The members that have agreed.
 #[derive(Clone, Debug)]
 pub(crate) struct Ballots {
-    granted: SmallVec<[NodeId; 8]>,
+    granted: SmallVec<NodeId, 8>,
     /// The time of the first question.
     pub(crate) since: Instant,
 }

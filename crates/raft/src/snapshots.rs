@@ -10,7 +10,7 @@ pub(crate) struct Snapshots {
     /// The newest that is durable on this member.
     pub(crate) newest: Option<SnapshotMeta>,
     /// The last few that were offered and asked for, the newest at the end.
-    offered: SmallVec<[Offered; 1]>,
+    offered: SmallVec<Offered, 1>,
     /// The offer that is being fetched, which later ones do not displace.
     kept: Option<Offered>,
     /// `true` if the journal does not know yet that the log begins after the newest snapshot.

@@ -105,7 +105,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 }
 
 fn write_note(at: (Position, Epoch), bookkeeping: &Bookkeeping) -> Vec<u8> {
-    let mut note = postcard::to_extend(&at, [FORMAT].to_vec())
+    let mut note = postcard::serialize_with_flavor(&at, [FORMAT].to_vec())
         .expect("a vector takes all, and these types serialize without failing");
     let mut stream = SnapshotStream::new(bookkeeping, Some(None::<Bytes>));
     while let Some(chunk) = stream.next_chunk(usize::MAX) {

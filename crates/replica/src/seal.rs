@@ -18,7 +18,6 @@
 //! behind the seal are proposed again, as after any change of the leader.
 
 use alloc::format;
-use alloc::vec::Vec;
 
 use quorate_core::parts::MemberMap;
 use quorate_core::{
@@ -340,13 +339,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let Some(generation) = self.state.bookkeeping.generation.as_deref().cloned() else {
             return;
         };
-        let bytes = postcard::to_extend(
-            &Offer {
-                generation,
-                snapshot,
-            },
-            Vec::new(),
-        )
+        let bytes = postcard::to_vec(&Offer {
+            generation,
+            snapshot,
+        })
         .expect("a vector takes all, and these types serialize without failing");
         let parcel = ReplicaMessage::Chunk {
             snapshot: OFFER,

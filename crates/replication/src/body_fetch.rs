@@ -29,7 +29,7 @@ struct MissingPart {
     found: Option<Batch>,
     /// Request in flight: its number, the member asked, and the end of its time.
     asked: Option<(u64, NodeId, Instant)>,
-    tried: SmallVec<[NodeId; 4]>,
+    tried: SmallVec<NodeId, 4>,
     patience: Duration,
 }
 

@@ -55,7 +55,7 @@ pub struct FrameHeader {
 pub enum Body<M> {
     /// Messages of the log: any number of control messages, or one with entries. An empty list is a request or an
     /// acknowledgement by the header alone.
-    Carried(SmallVec<[M; 1]>),
+    Carried(SmallVec<M, 1>),
     /// Message of the log without some of its bodies.
     Hollow {
         /// The message, with an empty batch in place of each missing one.
@@ -66,7 +66,7 @@ pub enum Body<M> {
     /// Question for the state of everything sent before. It follows the entries on their way and is answered at once.
     Probe,
     /// Request for bodies.
-    Ask(SmallVec<[BodyRequest; 1]>),
+    Ask(SmallVec<BodyRequest, 1>),
     /// Answer to a request for a body, in parts. Empty if the sender does not have it.
     Lend {
         /// Number of the request.
@@ -132,7 +132,7 @@ pub struct Page {
     /// Log index of the page's first entry, or of the next page.
     pub first: Position,
     /// Committed entries, grouped by epoch.
-    pub runs: SmallVec<[(Epoch, Batch); 1]>,
+    pub runs: SmallVec<(Epoch, Batch), 1>,
     /// Bytes sent in the stream, those of this page included.
     pub sent: u64,
     /// Commit index known to the sender.

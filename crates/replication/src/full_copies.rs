@@ -54,7 +54,7 @@ impl<L: ReplicatedLog> Linked<L> {
                 loaded: body_speed.is_loaded(budget),
             })
         };
-        let known: SmallVec<[Candidate; 8]> = pushed.clone().filter_map(candidate).collect();
+        let known: SmallVec<Candidate, 8> = pushed.clone().filter_map(candidate).collect();
         let best = best(&known);
         let own = known.iter().find(|peer| peer.id == to);
         let quick = own.is_some_and(|own| own.is_quick(best));
@@ -75,10 +75,10 @@ impl<L: ReplicatedLog> Linked<L> {
 /// Returns the `needed` members that are sent the body at `at`: fast ones in turn or, if there are too few, the best of
 /// the others.
 fn full_copies(
-    mut known: SmallVec<[Candidate; 8]>,
+    mut known: SmallVec<Candidate, 8>,
     needed: usize,
     at: Position,
-) -> SmallVec<[Candidate; 8]> {
+) -> SmallVec<Candidate, 8> {
     let best = best(&known);
     let fit = |peer: &Candidate| peer.is_usable() && peer.is_quick(best);
     known.sort_by(|a, b| {
@@ -109,17 +109,17 @@ mod tests {
     const LOADED: (bool, bool) = (true, true);
 
     /// Returns all members that are sent the body at some of twelve positions.
-    fn all(peers: &[(u64, (bool, bool))], needed: usize) -> SmallVec<[u64; 8]> {
+    fn all(peers: &[(u64, (bool, bool))], needed: usize) -> SmallVec<u64, 8> {
         let candidate = |(id, (speed, (lively, loaded))): (u64, &_)| Candidate {
             id: NodeId(id),
             speed: *speed,
             lively: *lively,
             loaded: *loaded,
         };
-        let peers: SmallVec<[_; 8]> = (1..).zip(peers).map(candidate).collect();
+        let peers: SmallVec<_, 8> = (1..).zip(peers).map(candidate).collect();
         let positions: RangeInclusive<u64> = 1..=12;
         let each = positions.map(|at| full_copies(peers.clone(), needed, Position(at)));
-        let mut ids: SmallVec<[u64; 8]> = each
+        let mut ids: SmallVec<u64, 8> = each
             .inspect(|ids| assert!(ids.len() == needed.min(peers.len())))
             .flatten()
             .map(|peer| peer.id.get())

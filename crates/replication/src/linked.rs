@@ -88,7 +88,7 @@ pub(crate) struct Peer<M> {
     pub(crate) round_trip: RoundTrip,
     pub(crate) carrier: Carrier,
     /// Control messages that are sent with the next frame, at the latest at the end of this step.
-    pub(crate) control: SmallVec<[M; 1]>,
+    pub(crate) control: SmallVec<M, 1>,
 }
 
 /// State of this member's disk.

@@ -89,7 +89,6 @@ mod tests {
         BatchBuilder, CommandId, Input, Outbox, Output, PersistedState, Position, ReplicationMode,
     };
     use quorate_raft::{Append, Message, Point, Raft, RaftConfig, Run, Term};
-    use smallvec::smallvec;
 
     use super::*;
     use crate::frame::{Body, Frame, FrameHeader};
@@ -159,7 +158,7 @@ mod tests {
             term: Term(1),
             prev: Point::START,
             commit: Position::ZERO,
-            runs: smallvec![run],
+            runs: [run].into(),
         });
         let joined = |_| Lack::Body(Some(NodeId(9)));
         let voids = strip(

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use quorate_core::parts::RoundTrips;
 use quorate_core::{Batch, Input, Instant, Mark, Message, NodeId, ReplicatedLog};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::body_fetch::{Step, Waiting, timeout};
 use crate::frame::{Body, BodyRequest, CHARGE, Frame, FrameHeader, MissingBody, body_bytes};
@@ -176,7 +176,7 @@ impl<L: ReplicatedLog> Linked<L> {
                 };
                 let (life, budget) = (self.name.life, &self.name.budget);
                 let peer = &mut self.peers[holder];
-                let frame = peer.frame(life, budget, Body::Ask(smallvec![want]));
+                let frame = peer.frame(life, budget, Body::Ask([want].into()));
                 out.send(peer.id, frame);
             }
         }
@@ -202,7 +202,7 @@ impl<L: ReplicatedLog> Linked<L> {
             .peers
             .iter()
             .map(|peer| (peer.id, peer.round_trip.last));
-        let trips: SmallVec<[_; 8]> = trips.collect();
+        let trips: SmallVec<_, 8> = trips.collect();
         let trip = |id| {
             let known = trips.iter().find(|(peer, _)| *peer == id);
             // The next one may take longer. A longer trip than this came from a member that stood still.

@@ -145,7 +145,7 @@ impl<L: ReplicatedLog> Linked<L> {
         let members = self.log.configuration();
         let voters = self.peers.iter().filter(|peer| members.votes(peer.id));
         let trip = |peer: &Peer<_>| measured(&peer.round_trip);
-        let mut trips: SmallVec<[Duration; 8]> = voters.filter_map(trip).collect();
+        let mut trips: SmallVec<Duration, 8> = voters.filter_map(trip).collect();
         trips.sort_unstable();
         let quorum = trips.iter().take(self.name.needed).next_back();
         quorum.copied().unwrap_or_default()

@@ -56,7 +56,7 @@ impl<L: ReplicatedLog> Linked<L> {
                 life: self.name.life,
                 ..UNCOUNTED
             };
-            let body = Body::Carried(SmallVec::from_buf([message]));
+            let body = Body::Carried([message].into());
             return out.send(to, Frame { head, body });
         };
         if message.is_bulk() {
@@ -88,7 +88,7 @@ impl<L: ReplicatedLog> Linked<L> {
         let voids = span.map_or_else(Vec::new, |span| self.strip(now, index, &mut message, span));
         let missing: u64 = voids.iter().map(|void| void.hollow.bytes()).sum();
         let body = if voids.is_empty() {
-            Body::Carried(SmallVec::from_buf([message]))
+            Body::Carried([message].into())
         } else {
             Body::Hollow { message, voids }
         };

@@ -25,7 +25,7 @@ pub(crate) fn write(
     checksums: &DatabaseChecksums,
 ) -> io::Result<()> {
     let contents = (state.digest.to_le_bytes(), VERSION, checksums);
-    let mut bytes = postcard::to_extend(&contents, Vec::new()).map_err(io::Error::other)?;
+    let mut bytes = postcard::to_vec(&contents).map_err(io::Error::other)?;
     bytes.extend(state.encode());
     bytes.extend(xxh3_64(&bytes).to_le_bytes());
     fs::write(database.with_file_name(NAME), bytes)

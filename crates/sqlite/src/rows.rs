@@ -54,7 +54,7 @@ impl Output {
     /// Returns a hash of the values of all rows. Commands store it, so it must never change.
     pub(crate) fn hash_rows(&self) -> [u8; 16] {
         // Only values that no query gives fail, and no rows are encoded as nothing.
-        xxh3_128(&postcard::to_allocvec(&self.values).unwrap_or_default()).to_le_bytes()
+        xxh3_128(&postcard::to_vec(&self.values).unwrap_or_default()).to_le_bytes()
     }
 }
 

@@ -56,10 +56,10 @@ impl State {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let encoded = match self.bytes_before_commit {
             _ if self.rules >= Rules::Third => {
-                postcard::to_allocvec(&(self, &self.plain_hashes, self.is_in_use))
+                postcard::to_vec(&(self, &self.plain_hashes, self.is_in_use))
             }
-            Some(bytes) => postcard::to_allocvec(&(self, bytes)),
-            None => postcard::to_allocvec(self),
+            Some(bytes) => postcard::to_vec(&(self, bytes)),
+            None => postcard::to_vec(self),
         };
         encoded.expect("these types serialize without failing")
     }

@@ -255,7 +255,7 @@ impl Command {
     }
 
     pub(crate) fn encode(&self) -> Bytes {
-        postcard::to_allocvec(self)
+        postcard::to_vec(self)
             .expect("these types serialize without failing")
             .into()
     }

@@ -72,7 +72,7 @@ pub struct Frame {
     /// Encoded message.
     pub head: Bytes,
     /// Raw data of the message, in order.
-    pub bodies: SmallVec<[Bytes; 2]>,
+    pub bodies: SmallVec<Bytes, 2>,
 }
 
 impl Frame {

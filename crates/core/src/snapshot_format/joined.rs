@@ -6,8 +6,6 @@
 //! The sender reads the parts from where they are stored, so it writes nothing. The first part is complete, and may be of this kind
 //! itself. The others hold [entries](super::entries).
 
-use alloc::vec::Vec;
-
 use bytes::Bytes;
 
 use super::frame::frame;
@@ -18,7 +16,7 @@ pub const JOINED_BEGIN: [u8; 12] = [0; 12];
 
 /// Returns what stands before the parts when they are sent as one snapshot.
 pub fn joined_head(parts: &[SnapshotMeta]) -> Bytes {
-    let list = postcard::to_extend(parts, Vec::new())
+    let list = postcard::to_vec(parts)
         .expect("a vector takes all, and these types serialize without failing");
     frame(&JOINED_BEGIN, &[&list])
 }

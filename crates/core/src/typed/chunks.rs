@@ -6,12 +6,14 @@ use alloc::vec::Vec;
 use core::convert::Infallible;
 use core::mem;
 
-use bumpalo::Bump;
 use bytes::{Buf, Bytes};
+use postcard::UnexpectedEnd;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::chunk_decoder;
 use super::encoding::{CBOR, Encoding};
+use super::reasons::{why_unreadable, why_unwritable};
 
 /// Size of the chunks that a [`Writer`] makes, in bytes.
 pub(super) const CHUNK_BYTES: usize = 256 << 10;
@@ -29,7 +31,7 @@ pub(super) fn encode<T: Serialize>(
     writer.extend(&version.to_le_bytes());
     match encoding {
         Encoding::Postcard => postcard::serialize_with_flavor(state, Lent(&mut writer))
-            .map_err(|error| error.to_string())?,
+            .map_err(|error| why_unwritable(&error))?,
         Encoding::Cbor => {
             writer.extend(CBOR);
             ciborium::into_writer(state, Lent(&mut writer)).map_err(|error| error.to_string())?;
@@ -90,19 +92,21 @@ struct Lent<'a, T>(&'a mut T);
 
 impl postcard::ser_flavors::Flavor for Lent<'_, Writer> {
     type Output = ();
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
     #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         self.0.extend(bytes);
         Ok(())
     }
 
     #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.try_extend(&[byte])
     }
 
-    fn finalize(self) -> postcard::Result<()> {
+    fn finalize(self) -> Result<(), Infallible> {
         Ok(())
     }
 }
@@ -166,13 +170,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn decode_postcard<T: DeserializeOwned>(&mut self) -> Result<T, String> {
-        let borrowed = Bump::new();
-        let source = Borrowing {
-            reader: self,
-            borrowed: &borrowed,
-        };
-        let value = T::deserialize(&mut postcard::Deserializer::from_flavor(source));
-        let value = value.map_err(|error| error.to_string())?;
+        let value = chunk_decoder::decode(self).map_err(|error| why_unreadable(&error))?;
         self.check_end().map(|()| value)
     }
 
@@ -189,10 +187,11 @@ impl<'a> Reader<'a> {
         Err("bytes are left over".into())
     }
 
+    /// Takes the next `count` bytes.
     #[inline]
-    fn read(&mut self, count: usize) -> postcard::Result<&[u8]> {
+    pub(super) fn read(&mut self, count: usize) -> Result<&[u8], UnexpectedEnd> {
         if self.peek(count).len() < count {
-            return Err(postcard::Error::DeserializeUnexpectedEnd);
+            return Err(UnexpectedEnd);
         }
         self.offset += count;
         Ok(&self.chunk[self.offset - count..self.offset])
@@ -221,43 +220,11 @@ impl<'a> Reader<'a> {
 }
 
 impl ciborium_io::Read for Lent<'_, Reader<'_>> {
-    type Error = postcard::Error;
+    type Error = UnexpectedEnd;
 
     #[inline]
-    fn read_exact(&mut self, bytes: &mut [u8]) -> postcard::Result<()> {
+    fn read_exact(&mut self, bytes: &mut [u8]) -> Result<(), UnexpectedEnd> {
         bytes.copy_from_slice(self.0.read(bytes.len())?);
-        Ok(())
-    }
-}
-
-/// Source for postcard. Texts and bytes that a type borrows while it decodes outlive their chunk.
-struct Borrowing<'de, 'a> {
-    reader: &'de mut Reader<'a>,
-    borrowed: &'de Bump,
-}
-
-impl<'de> postcard::de_flavors::Flavor<'de> for Borrowing<'de, '_> {
-    type Remainder = ();
-    type Source = ();
-
-    #[inline]
-    fn pop(&mut self) -> postcard::Result<u8> {
-        Ok(self.reader.read(1)?[0])
-    }
-
-    fn try_take_n(&mut self, count: usize) -> postcard::Result<&'de [u8]> {
-        Ok(self.borrowed.alloc_slice_copy(self.reader.read(count)?))
-    }
-
-    #[inline]
-    fn try_take_n_temp<'a>(&'a mut self, count: usize) -> postcard::Result<&'a [u8]>
-    where
-        'de: 'a,
-    {
-        self.reader.read(count)
-    }
-
-    fn finalize(self) -> postcard::Result<()> {
         Ok(())
     }
 }

@@ -1,7 +1,9 @@
 //! Digest of a typed state: a hash of the length of its encoding, and then of each eight bytes.
 
-use postcard::ser_flavors::{Flavor, Size};
-use postcard::serialize_with_flavor;
+use core::convert::Infallible;
+
+use postcard::ser_flavors::Flavor;
+use postcard::{serialize_with_flavor, serialized_size};
 use serde::Serialize;
 
 use super::encoding::to_cbor;
@@ -9,7 +11,7 @@ use crate::digest::mix;
 
 pub(super) fn of<T: Serialize>(state: &T) -> u64 {
     // postcard comes first in any encoding, so that members agree while they change it.
-    let length = serialize_with_flavor(state, Size::default());
+    let length = serialized_size(state);
     let digest = length.and_then(|length| serialize_with_flavor(state, Hasher::new(length)));
     digest.unwrap_or_else(|_| {
         let bytes = to_cbor(state).unwrap_or_default();
@@ -62,17 +64,19 @@ impl Hasher {
 
 impl Flavor for Hasher {
     type Output = u64;
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         self.add(bytes);
         Ok(())
     }
 
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.try_extend(&[byte])
     }
 
-    fn finalize(self) -> postcard::Result<u64> {
+    fn finalize(self) -> Result<u64, Infallible> {
         Ok(self.finish())
     }
 }

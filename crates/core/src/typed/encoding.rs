@@ -12,6 +12,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::fingerprint::Fingerprint;
+use super::reasons::{why_unreadable, why_unwritable};
 use crate::codec::append;
 
 /// Marker before CBOR. postcard never writes its first five bytes for an enum or a `u32`.
@@ -192,7 +193,7 @@ fn checked_postcard<T: Serialize + DeserializeOwned>(
     bytes: &mut Vec<u8>,
 ) -> Result<(), String> {
     bytes.clear();
-    append(value, bytes).map_err(|error| error.to_string())?;
+    append(value, bytes).map_err(|error| why_unwritable(&error))?;
     Encoding::Postcard.check(value, from_postcard(bytes))?;
     if marked_cbor::<T>(bytes).is_some() || switch_in(bytes).is_some() {
         return Err("its first bytes equal a marker of Quorate".into());
@@ -211,7 +212,7 @@ fn is_same<T: Serialize>(one: &T, other: &T) -> bool {
 }
 
 pub(super) fn from_postcard<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    let (value, rest) = postcard::take_from_bytes(bytes).map_err(|error| error.to_string())?;
+    let (value, rest) = postcard::take_from_bytes(bytes).map_err(|error| why_unreadable(&error))?;
     whole(value, rest)
 }
 

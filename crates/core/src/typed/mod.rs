@@ -1,9 +1,11 @@
 //! State machines whose commands have a type, and whose state is serialized as a whole.
 
+mod chunk_decoder;
 mod chunks;
 mod digest;
 pub(crate) mod encoding;
 mod fingerprint;
+mod reasons;
 mod serialized;
 
 use alloc::format;

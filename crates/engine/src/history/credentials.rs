@@ -95,7 +95,7 @@ impl Credentials {
 
     /// Encodes the credentials.
     pub fn to_bytes(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("numbers and lists can be encoded")
+        postcard::to_vec(self).expect("numbers and lists can be encoded")
     }
 
     /// Decodes the credentials of start `life` of member `from`. Returns `None` if they are

@@ -158,7 +158,7 @@ impl Record {
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        let mut bytes = postcard::to_allocvec(self).expect("numbers and lists can be encoded");
+        let mut bytes = postcard::to_vec(self).expect("numbers and lists can be encoded");
         if self.draws_sessions {
             bytes.push(1);
         }

@@ -43,7 +43,7 @@ fn a_peer_that_would_misread_drawn_sessions_is_refused() {
         // Such a peer counts its changes from zero. The count follows the start number.
         let bytes = two.admission().credentials(None).to_bytes();
         let ((life, _), rest) = postcard::take_from_bytes::<(u64, u64)>(&bytes).unwrap();
-        let bytes = [&postcard::to_allocvec(&(life, 0_u64)).unwrap(), rest].concat();
+        let bytes = [&postcard::to_vec(&(life, 0_u64)).unwrap(), rest].concat();
         let theirs = postcard::from_bytes(&bytes).unwrap();
         let now = one.now;
         let outcome = one.admission().meet(now, theirs, None).unwrap();

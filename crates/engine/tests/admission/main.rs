@@ -162,7 +162,7 @@ impl Member {
             false,
             later_start,
         );
-        let view: View = postcard::from_bytes(&postcard::to_allocvec(&fields).unwrap()).unwrap();
+        let view: View = postcard::from_bytes(&postcard::to_vec(&fields).unwrap()).unwrap();
         self.admission().set_view(view);
     }
 }

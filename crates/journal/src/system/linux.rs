@@ -43,7 +43,7 @@ pub(crate) fn read_at(file: &File, offset: u64, buffer: &mut [u8]) -> io::Result
 }
 
 pub(crate) fn write_at(file: &File, mut offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
-    let mut parts = SmallVec::<[_; 4]>::from_slice(parts);
+    let mut parts = SmallVec::<_, 4>::from(parts);
     let mut rest = &mut parts[..];
     IoSlice::advance_slices(&mut rest, 0);
     while !rest.is_empty() {

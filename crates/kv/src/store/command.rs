@@ -248,8 +248,8 @@ impl<'a> Command<'a> {
     /// Returns the bytes to propose.
     pub fn encode(&self) -> Bytes {
         // A growing vector would copy the value again, and the log would keep its unused half.
-        postcard::serialize_with_flavor(self, postcard::ser_flavors::Size::default())
-            .and_then(|bytes| postcard::to_extend(self, Vec::with_capacity(bytes)))
+        postcard::serialized_size(self)
+            .and_then(|bytes| postcard::serialize_with_flavor(self, Vec::with_capacity(bytes)))
             .expect("a command holds nothing that postcard refuses")
             .into()
     }
@@ -280,7 +280,7 @@ pub(super) fn stored_version(bytes: &[u8]) -> u16 {
 /// Encodes a command of `version`, which is later than 1.
 pub(super) fn encode_marked(command: &impl Serialize, version: u16) -> Bytes {
     let head = [&MARK[..], &version.to_le_bytes()].concat();
-    let encoded = postcard::to_extend(command, head);
+    let encoded = postcard::serialize_with_flavor(command, head);
     encoded
         .expect("a command holds nothing that postcard refuses")
         .into()

@@ -221,22 +221,22 @@ impl KvStore {
     /// Returns the stored form of slots and catalog.
     pub(super) fn encode_sharding(&self) -> Vec<u8> {
         let encoded = if self.version.has_hosts() {
-            postcard::to_extend(&(self.ownership, &self.catalog), Vec::new())
+            postcard::to_vec(&(self.ownership, &self.catalog))
         } else {
-            postcard::to_extend(&(self.ownership, self.catalog()), Vec::new())
+            postcard::to_vec(&(self.ownership, self.catalog()))
         };
         encoded.expect("nothing that postcard refuses")
     }
 
-    /// Takes slots and catalog from their stored form.
-    pub(super) fn decode_sharding(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+    /// Takes slots and catalog from their stored form. Returns `None` if that is malformed.
+    pub(super) fn decode_sharding(&mut self, bytes: &[u8]) -> Option<()> {
         (self.ownership, self.catalog) = if self.version.has_hosts() {
-            postcard::from_bytes(bytes)?
+            postcard::from_bytes(bytes).ok()?
         } else {
-            let (ownership, catalog): (_, Option<_>) = postcard::from_bytes(bytes)?;
+            let (ownership, catalog): (_, Option<_>) = postcard::from_bytes(bytes).ok()?;
             (ownership, catalog.map(ClusterCatalog::inherit))
         };
-        Ok(())
+        Some(())
     }
 
     pub(super) fn change_catalog(&mut self, order: ClusterOrder) -> Reply {

@@ -158,7 +158,9 @@ pub(super) fn restore(
         let length = stream.take(4)?.get_u32_le() as usize;
         store
             .decode_sharding(&stream.take(length)?)
-            .map_err(|_| MalformedSnapshot("its slots or its catalog cannot be decoded"))?;
+            .ok_or(MalformedSnapshot(
+                "its slots or its catalog cannot be decoded",
+            ))?;
     }
     for (table, count) in [(&mut store.table, count), (&mut store.watches.0, watches)] {
         *table = read_entries(&mut stream, std::mem::take(table), count)?;

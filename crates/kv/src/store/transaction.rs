@@ -135,7 +135,7 @@ impl KvStore {
     /// Returns the reply to a transaction or an update that was applied.
     pub(super) fn reply(&self, steps: Vec<Outcome>) -> Reply {
         let time = self.time;
-        let bytes = postcard::to_extend(&Outcomes { time, steps }, Vec::new());
+        let bytes = postcard::to_vec(&Outcomes { time, steps });
         Reply::Bulk(bytes.expect("nothing that postcard refuses").into())
     }
 

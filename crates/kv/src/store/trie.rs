@@ -50,8 +50,8 @@ struct Branch {
 /// Entries in the order of their hashes, and of their keys if the hashes are equal.
 #[derive(Clone, Default)]
 struct Leaf {
-    hashes: SmallVec<[u64; LEAF_MAX]>,
-    items: SmallVec<[Entry; LEAF_MAX]>,
+    hashes: SmallVec<u64, LEAF_MAX>,
+    items: SmallVec<Entry, LEAF_MAX>,
 }
 
 /// Child of a branch: its index, and the slots that it covers.
@@ -359,7 +359,7 @@ impl fmt::Debug for Trie {
 /// Iterator over entries with their hashes and keys.
 pub(crate) struct Iter<'a> {
     /// Remaining children of the branches above, the root first.
-    above: SmallVec<[slice::Iter<'a, Node>; 4]>,
+    above: SmallVec<slice::Iter<'a, Node>, 4>,
     leaf: std::iter::Zip<slice::Iter<'a, u64>, slice::Iter<'a, Entry>>,
 }
 

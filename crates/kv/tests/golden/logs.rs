@@ -11,7 +11,6 @@ use quorate_replica::{Health, MemberOrder, OrderAnswer, ReplicaMessage, Transfer
 use quorate_replication::{
     Body, BodyRequest, Frame, FrameHeader, LearnedRecord, MissingBody, Page, Pull,
 };
-use smallvec::smallvec;
 
 use super::check;
 use super::samples::{EPOCH, MILLISECOND, SERIAL, SNAPSHOT, TWO, batches, commands, configuration};
@@ -166,7 +165,7 @@ fn paxos_has_the_bytes_of_version_1() {
             ballot,
             round: 11,
             chosen,
-            taken: smallvec![(9, 12), (14, 15)],
+            taken: [(9, 12), (14, 15)].into(),
         }),
         Paxos::Nack { promised: ballot },
         Paxos::Chosen {
@@ -322,7 +321,7 @@ fn links_have_the_bytes_of_version_1() {
             term: Term(300),
             prev: quorate_raft::Point::START,
             commit: Position(0),
-            runs: smallvec![run],
+            runs: [run].into(),
         })
     };
     let missing = MissingBody {
@@ -333,10 +332,7 @@ fn links_have_the_bytes_of_version_1() {
         holder: Some(TWO),
     };
     let frames = [
-        frame(
-            ActiveMode::Push,
-            Body::Carried(smallvec![append(commands())]),
-        ),
+        frame(ActiveMode::Push, Body::Carried([append(commands())].into())),
         frame(
             ActiveMode::Mixed,
             Body::Hollow {
@@ -347,14 +343,17 @@ fn links_have_the_bytes_of_version_1() {
         frame(ActiveMode::Pull, Body::Probe),
         frame(
             ActiveMode::Catchup,
-            Body::Ask(smallvec![BodyRequest {
-                number: 4,
-                first: Position(9),
-                count: 2,
-                bytes: 3,
-                origin: (TWO, Life(3), 41),
-                expected: true,
-            }]),
+            Body::Ask(
+                [BodyRequest {
+                    number: 4,
+                    first: Position(9),
+                    count: 2,
+                    bytes: 3,
+                    origin: (TWO, Life(3), 41),
+                    expected: true,
+                }]
+                .into(),
+            ),
         ),
         frame(
             ActiveMode::Push,
@@ -376,7 +375,7 @@ fn links_have_the_bytes_of_version_1() {
             Body::Page(Page {
                 stream: 2,
                 first: Position(9),
-                runs: smallvec![(EPOCH, commands())],
+                runs: [(EPOCH, commands())].into(),
                 sent: 3,
                 committed: Position(10),
                 epoch: EPOCH,
@@ -389,7 +388,7 @@ fn links_have_the_bytes_of_version_1() {
     let records = [
         LearnedRecord::Chosen {
             first: Position(9),
-            runs: smallvec![(EPOCH, commands())],
+            runs: [(EPOCH, commands())].into(),
         },
         LearnedRecord::Heard { epoch: EPOCH },
         LearnedRecord::Base {

@@ -51,7 +51,7 @@ impl Format {
     }
 
     fn begin(&self, path: &Path, head: &impl Serialize) -> io::Result<Replacement> {
-        let head = postcard::to_extend(&(self.0, head), Vec::new()).map_err(io::Error::other)?;
+        let head = postcard::to_vec(&(self.0, head)).map_err(io::Error::other)?;
         let mut file = Replacement::create(path)?;
         file.append(&head)?;
         Ok(file)

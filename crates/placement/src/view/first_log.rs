@@ -66,7 +66,7 @@ impl MemberReport {
             .retain(|trouble| !matches!(trouble, Trouble::Fetching { .. } | Trouble::Waiting(_)));
         troubles.shorten(BYTES_MAX / 2);
         loop {
-            let bytes = postcard::to_extend(&(self, &troubles), Vec::new()).unwrap_or_default();
+            let bytes = postcard::to_vec(&(self, &troubles)).unwrap_or_default();
             if bytes.len() <= BYTES_MAX || troubles.0.pop().is_none() {
                 return bytes;
             }

@@ -280,7 +280,7 @@ impl From<Vec<Vec<u8>>> for Troubles {
 
 impl From<Troubles> for Vec<Vec<u8>> {
     fn from(all: Troubles) -> Self {
-        let encode = |trouble| postcard::to_extend(trouble, Vec::new()).unwrap_or_default();
+        let encode = |trouble| postcard::to_vec(trouble).unwrap_or_default();
         all.0.iter().map(encode).collect()
     }
 }

@@ -238,7 +238,7 @@ pub(crate) type Answer = Result<(u64, Bytes), RequestError>;
 
 /// Appends the head of a message to `bytes`. `id` relates an answer to its request.
 pub(super) fn write_head(id: u64, head: &impl Serialize, bytes: &mut Vec<u8>) {
-    let written = postcard::to_extend(&(id, head), std::mem::take(bytes));
+    let written = postcard::serialize_with_flavor(&(id, head), std::mem::take(bytes));
     *bytes = written.expect("numbers always serialize");
 }
 
@@ -254,7 +254,7 @@ pub(crate) type History = Result<Option<HistoryId>, RequestError>;
 
 /// Encodes the history of a member.
 pub(crate) fn write_history(history: History) -> Bytes {
-    let bytes = postcard::to_extend(&history.ok(), Vec::new());
+    let bytes = postcard::to_vec(&history.ok());
     bytes.expect("numbers always serialize").into()
 }
 
@@ -267,7 +267,7 @@ pub(super) fn read_history(bytes: &[u8]) -> History {
 /// Encodes the commands of a feed, each as its log index and its bytes.
 pub(super) fn write_commands(commands: impl Iterator<Item = (Position, Bytes)>) -> Bytes {
     let list = commands.fold(Vec::new(), |list, (at, command)| {
-        let list = postcard::to_extend(&(at, command.len()), list);
+        let list = postcard::serialize_with_flavor(&(at, command.len()), list);
         let mut list = list.expect("numbers always serialize");
         list.extend_from_slice(&command);
         list
@@ -277,7 +277,7 @@ pub(super) fn write_commands(commands: impl Iterator<Item = (Position, Bytes)>) 
 
 /// Encodes the log times of a page as a command at index zero, which goes behind the others.
 pub(super) fn write_times(times: impl Iterator<Item = (Position, Timestamp)>) -> (Position, Bytes) {
-    let bytes = postcard::to_extend(&times.collect::<Vec<_>>(), Vec::new());
+    let bytes = postcard::to_vec(&times.collect::<Vec<_>>());
     let bytes = bytes.expect("numbers always serialize");
     (Position::ZERO, bytes.into())
 }
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_of_a_cluster_have_these_bytes() -> postcard::Result<()> {
+    fn messages_of_a_cluster_have_these_bytes() -> Result<(), Box<dyn std::error::Error>> {
         let target = Target {
             log: 2,
             birth: 3,
@@ -347,7 +347,7 @@ mod tests {
             Lookup::Log(9, target),
         ];
         assert_eq!(
-            postcard::to_extend(&lookups, Vec::new())?,
+            postcard::to_vec(&lookups)?,
             b"\0\x01\x01a\x02\x09\x02\x03\x04"
         );
         let hosts = vec!["a".to_owned()];

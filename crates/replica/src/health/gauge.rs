@@ -140,7 +140,7 @@ impl LinkGauge {
             let open = way.asked.map(|(_, at)| at);
             way.gauge.value(now, open, patience)
         };
-        let mut values: SmallVec<[_; 8]> = self.ways.values().filter_map(value).collect();
+        let mut values: SmallVec<_, 8> = self.ways.values().filter_map(value).collect();
         values.sort_unstable();
         values.get(last).copied()
     }

@@ -105,8 +105,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             configured: self.state.bookkeeping.configured.clone(),
             is_continued: self.holds(asked.snapshot),
         };
-        postcard::to_extend(&offer, Vec::new())
-            .ok()
-            .map(Bytes::from)
+        postcard::to_vec(&offer).ok().map(Bytes::from)
     }
 }

@@ -1,7 +1,6 @@
 //! The replica's own part of the replicated state, and its form in a snapshot.
 
 use alloc::boxed::Box;
-use alloc::vec::Vec;
 
 use bytes::Bytes;
 use quorate_core::parts::mix;
@@ -70,7 +69,7 @@ impl Bookkeeping {
     }
 
     pub(super) fn encode(&self) -> Bytes {
-        let mut bytes = postcard::to_extend(self, Vec::new())
+        let mut bytes = postcard::to_vec(self)
             .expect("a vector takes all, and these types serialize without failing");
         if let Some((at, version)) = self.version {
             fields::push(&mut bytes, VERSION, version.into());

@@ -106,7 +106,7 @@ impl<P: SnapshotSource> SnapshotStream<P> {
         let mut frame = Vec::new();
         while frame.is_empty() || frame.len() < bytes_max {
             let Some(session) = rest.next() else { break };
-            frame = postcard::to_extend(&*session, frame)
+            frame = postcard::serialize_with_flavor(&*session, frame)
                 .expect("a vector takes all, and these types serialize without failing");
         }
         if frame.is_empty() {

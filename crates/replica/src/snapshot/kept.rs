@@ -120,7 +120,7 @@ mod tests {
             digest: Some(6),
             bookkeeping: [7].into(),
         };
-        let bytes = postcard::to_extend(&note, Vec::new()).expect("it serializes");
+        let bytes = postcard::to_vec(&note).expect("it serializes");
         assert_eq!(bytes, [1, 0, 0, 2, 3, 1, 4, 5, 1, 6, 1, 7]);
     }
 }

@@ -11,8 +11,6 @@
 //! The question is a [`ReplicaMessage::ChunkRequest`] for no bytes. Earlier versions answer that
 //! they lack it, and then send the whole snapshot.
 
-use alloc::vec::Vec;
-
 use quorate_core::snapshot_format::MissingEntries;
 use quorate_core::{
     Batch, CommandId, Instant, NodeId, Position, ReplicatedLog, SnapshotMeta, StateMachine,
@@ -145,7 +143,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     ) {
         let data = found.map(|found| {
             self.serving.hold(now, to, found.stream);
-            let bytes = postcard::to_extend(&found, Vec::new())
+            let bytes = postcard::to_vec(&found)
                 .expect("a vector takes all, and these types serialize without failing");
             Batch::one(CommandId::default(), bytes.into())
         });
@@ -221,7 +219,7 @@ mod tests {
                 checksum: 4,
             },
         };
-        let bytes = postcard::to_extend(&answer, Vec::new()).expect("it serializes");
+        let bytes = postcard::to_vec(&answer).expect("it serializes");
         assert_eq!(bytes, [5, 1, 3, 172, 2, 2, 3, 232, 7, 4]);
         let asked = question::<()>(answer.stream, answer.stream);
         let ReplicaMessage::ChunkRequest {

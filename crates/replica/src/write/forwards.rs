@@ -37,7 +37,7 @@ pub(crate) struct Forwards {
     epoch: Epoch,
     /// Members that lagged at the last sample, each with the part of its lag that its distance does
     /// not explain. `None` until a batch needs to know.
-    lagging: Option<SmallVec<[(NodeId, Duration); 4]>>,
+    lagging: Option<SmallVec<(NodeId, Duration), 4>>,
     /// Time until which a large command may be the cause of a lag.
     pub(super) large_until: Instant,
 }
@@ -128,7 +128,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         let (mut due, mut limited) = (None, None);
         // A member that lags must not hold up the others. The batches of each member keep their order.
-        let mut held = SmallVec::<[NodeId; 4]>::new();
+        let mut held = SmallVec::<NodeId, 4>::new();
         for _ in 0..self.writes.forwards.waiting.len() {
             let Some((proposal, until)) = self.writes.forwards.waiting.pop_front() else {
                 break;

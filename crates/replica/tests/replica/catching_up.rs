@@ -63,7 +63,7 @@ fn offer(bench: &mut Bench, entry_bytes: Option<u64>) {
         epoch_before: Epoch::default(),
         stream: snapshot(4, bytes),
     });
-    let bytes = answer.map(|answer| postcard::to_extend(&answer, Vec::new()).unwrap());
+    let bytes = answer.map(|answer| postcard::to_vec(&answer).unwrap());
     let parcel = ReplicaMessage::Chunk {
         snapshot: question,
         offset: 0,

@@ -14,7 +14,7 @@ pub enum LearnedRecord {
         /// Log index of the first entry.
         first: Position,
         /// Entries, grouped by the epoch in which they were proposed.
-        runs: SmallVec<[(Epoch, Batch); 1]>,
+        runs: SmallVec<(Epoch, Batch), 1>,
     },
     /// An epoch that the learner has heard of.
     Heard {

@@ -111,7 +111,6 @@ impl Replay {
 #[cfg(test)]
 mod tests {
     use quorate_core::{Batch, Timestamp};
-    use smallvec::smallvec;
     use std::vec;
     use std::vec::Vec;
 
@@ -120,7 +119,7 @@ mod tests {
     fn chosen(first: u64) -> LearnedRecord {
         LearnedRecord::Chosen {
             first: Position(first),
-            runs: smallvec![(Epoch::default(), Batch::noop(Timestamp::ZERO))],
+            runs: [(Epoch::default(), Batch::noop(Timestamp::ZERO))].into(),
         }
     }
 

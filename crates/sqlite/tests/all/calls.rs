@@ -42,7 +42,7 @@ async fn a_transaction_whose_requirement_fails_changes_nothing() {
         add(30, 2),
     ];
     assert!(
-        postcard::to_allocvec(&transfer).is_err(),
+        postcard::to_vec(&transfer).is_err(),
         "it would lose its requirements"
     );
     bank.transaction(transfer.clone()).await.unwrap();

@@ -37,7 +37,7 @@ pub(crate) fn command(statements: &[&str]) -> Vec<u8> {
         .iter()
         .map(|sql| Statement::new(*sql, Vec::new()))
         .collect();
-    postcard::to_allocvec(&(0_u8, statements)).unwrap()
+    postcard::to_vec(&(0_u8, statements)).unwrap()
 }
 
 /// The command of `Database::vacuum`.
@@ -109,7 +109,7 @@ impl Copies {
     }
 
     pub(crate) fn migrate(&mut self, number: i64, script: &str) -> Result<Vec<Output>, SqlError> {
-        self.apply(&postcard::to_allocvec(&(1_u8, number, script)).unwrap())
+        self.apply(&postcard::to_vec(&(1_u8, number, script)).unwrap())
     }
 
     pub(crate) fn execute_with(
@@ -117,7 +117,7 @@ impl Copies {
         sql: &str,
         params: Vec<Value>,
     ) -> Result<Output, SqlError> {
-        let command = postcard::to_allocvec(&(0_u8, vec![Statement::new(sql, params)])).unwrap();
+        let command = postcard::to_vec(&(0_u8, vec![Statement::new(sql, params)])).unwrap();
         self.apply(&command).map(|mut outputs| outputs.remove(0))
     }
 

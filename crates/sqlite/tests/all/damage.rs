@@ -183,7 +183,7 @@ fn stored_checksums_have_the_documented_format() {
     open(folder.path()).close().unwrap();
     // The page names the version of SQLite.
     let page = fs::read(folder.path().join("database.sqlite")).unwrap();
-    let sum = postcard::to_allocvec(&(xxh3_64(&page) as u32)).unwrap();
+    let sum = postcard::to_vec(&(xxh3_64(&page) as u32)).unwrap();
     let mut golden = [
         &[0; 8][..],
         b"\x01\x00\x80\x20\x80\x20\x01",

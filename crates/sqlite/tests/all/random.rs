@@ -131,10 +131,10 @@ fn a_running_and_a_restored_copy_agree_on_random_commands() {
             let one_change = vec![(Some(1_u64), None::<()>)];
             let command = match rng.below(30) {
                 0 => Ok(VACUUM.to_vec()),
-                1..3 if version == 3 => postcard::to_allocvec(&([2_u8, 2, 3], &hashes, &script)),
-                1..5 => postcard::to_allocvec(&(1_u8, next, &script)),
-                5..8 => postcard::to_allocvec(&([2_u8, 1, 0], statements, one_change)),
-                _ => postcard::to_allocvec(&(0_u8, statements)),
+                1..3 if version == 3 => postcard::to_vec(&([2_u8, 2, 3], &hashes, &script)),
+                1..5 => postcard::to_vec(&(1_u8, next, &script)),
+                5..8 => postcard::to_vec(&([2_u8, 1, 0], statements, one_change)),
+                _ => postcard::to_vec(&(0_u8, statements)),
             }
             .unwrap();
             let at = ApplyContext {

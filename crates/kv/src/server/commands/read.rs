@@ -20,7 +20,7 @@ use crate::store::{
 #[derive(Clone, Debug)]
 pub(crate) struct Read {
     /// Empty if the answer depends on which keys exist.
-    keys: SmallVec<[Bytes; 1]>,
+    keys: SmallVec<Bytes, 1>,
     query: Query,
 }
 

@@ -168,7 +168,7 @@ impl Frame {
     }
 
     /// Returns the arguments, at least one. The first is the name.
-    pub(crate) fn arguments(self) -> SmallVec<[Bytes; 6]> {
+    pub(crate) fn arguments(self) -> SmallVec<Bytes, 6> {
         match self {
             Self::Words(words) => words.into(),
             Self::Array(array) => bulk_strings(&array)

@@ -109,7 +109,7 @@ pub(crate) struct Coverage<'a> {
 
 impl News {
     fn encode(&self) -> Bytes {
-        let bytes = postcard::to_extend(self, Vec::new());
+        let bytes = postcard::to_vec(self);
         bytes.expect("numbers and lists can be encoded").into()
     }
 }

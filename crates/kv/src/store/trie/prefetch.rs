@@ -12,15 +12,15 @@ impl Trie {
     ///
     /// All are read at the same time. Looked up one after the other, each would wait for the memory of its own.
     pub(crate) fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
-        let mut ways: SmallVec<[(u64, &Branch); 16]> =
+        let mut ways: SmallVec<(u64, &Branch), 16> =
             hashes.map(|hash| (hash, &*self.root)).collect();
-        let mut leaves = SmallVec::<[(u64, &Arc<Leaf>); 16]>::new();
+        let mut leaves = SmallVec::<(u64, &Arc<Leaf>), 16>::new();
         let mut depth = 0;
         while !ways.is_empty() {
             for (hash, branch) in &ways {
                 read_ahead(branch.child(slot(*hash, depth)));
             }
-            ways.retain(|(hash, branch)| match branch.child(slot(*hash, depth)) {
+            ways.retain_mut(|(hash, branch)| match branch.child(slot(*hash, depth)) {
                 Node::Branch(inner) => {
                     read_ahead(&inner.begins[SLOTS / 64 - 1]);
                     read_ahead(&inner.children);
@@ -41,7 +41,7 @@ impl Trie {
             leaf.hashes.iter().skip(6).step_by(8).for_each(read_ahead);
             leaf.items.iter().skip(6).step_by(8).for_each(read_ahead);
         }
-        let mut entries = SmallVec::<[_; 16]>::new();
+        let mut entries = SmallVec::<_, 16>::new();
         for (hash, leaf) in leaves {
             if !leaf.is_unique() {
                 // A snapshot shares the leaf, so a write copies it and counts a reference in each entry.

@@ -49,5 +49,5 @@ impl Digest {
 }
 
 fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(value, Vec::new()).expect("numbers, texts and lists can be encoded")
+    postcard::to_vec(value).expect("numbers, texts and lists can be encoded")
 }
