@@ -41,7 +41,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.answer_reads(out);
         self.store_generation_boundary();
         self.take_snapshot(out);
-        self.condition.may_apply() && (!self.backlog.runs.is_empty() || self.is_rebuilding())
+        self.condition.may_apply()
+            && (!self.backlog.runs.is_empty() || self.condition.is_rebuilding())
     }
 
     fn answer_reads(&mut self, out: &mut Effects<L, S>) {
@@ -70,7 +71,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Returns how many bytes [`Self::apply`] has before it, also of a snapshot with entries.
     #[doc(hidden)]
     pub fn unapplied_bytes(&self) -> u64 {
-        self.backlog.bytes + self.replay_bytes()
+        self.backlog.bytes + self.installing.replay_bytes()
     }
 
     /// Returns the reason why the state machine cannot continue, or `None` if it can.

@@ -151,7 +151,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         let has_duties = || {
             self.state.machine.command_version() > 1
-                || self.is_any_full()
+                || self.disks.is_any_full(&self.view())
                 || awaiting_promotion(self.log.configuration()).any(|_| true)
         };
         let needs_upkeep = || {

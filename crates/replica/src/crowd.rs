@@ -75,17 +75,17 @@ impl Crowd {
         self.omitted = if omits { self.omitted + 1 } else { 0 };
         omits
     }
+
+    /// Returns `true` if the last heartbeat that was due has been left out.
+    pub(super) const fn has_omitted_heartbeat(&self) -> bool {
+        self.omitted > 0
+    }
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Tells whether other logs are busy on the same host. A leader then leaves out the heartbeats that its entries make needless.
     pub const fn set_crowded(&mut self, is_crowded: bool) {
         self.crowd.is_there = is_crowded;
-    }
-
-    /// Returns `true` if the last heartbeat that was due has been [left out](Self::set_crowded).
-    pub const fn has_omitted_heartbeat(&self) -> bool {
-        self.crowd.omitted > 0
     }
 
     /// Lets a [crowded](Self::set_crowded) log save turns. The driver has to [tell](Self::note_reader) of all who look at its
@@ -104,7 +104,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let was_read = now < core::mem::replace(&mut self.crowd.read_until, now + READERS_STAY);
         let status = &self.leading.status;
         if !was_read && !self.leads() && status.committed < status.last {
-            self.spread_facts();
+            self.rest.spread_facts();
         }
     }
 

@@ -147,6 +147,31 @@ impl FormerEntries {
             run.batch.slice(from, run.batch.fit(from, bytes_max)),
         ))
     }
+
+    fn held_for_feeds(
+        &self,
+        log: &impl ReplicatedLog,
+        at: Position,
+        bytes_max: u64,
+    ) -> Option<(Epoch, Batch)> {
+        log.held(at, bytes_max).or_else(|| self.held(at, bytes_max))
+    }
+
+    fn epoch_before(&self, log: &impl ReplicatedLog, next: Position) -> Option<Epoch> {
+        let before = Some(next.prev()).filter(|before| *before > Position::ZERO)?;
+        self.held_for_feeds(log, before, 1).map(|(epoch, _)| epoch)
+    }
+
+    /// Returns the log time of the last entry before `next` that has one. Zero if the log has
+    /// dropped it. Only the entries with which a new leader begins have none, so they are few.
+    fn time_before(&self, log: &impl ReplicatedLog, next: Position) -> Timestamp {
+        let earlier = (1..next.get()).rev();
+        let held = earlier.map_while(|at| self.held_for_feeds(log, Position(at), 1));
+        let mut times = held.map(|(_, batch)| batch.label().time);
+        times
+            .find(|time| *time != Timestamp::ZERO)
+            .unwrap_or_default()
+    }
 }
 
 /// Consecutive log entries, of which only the applied commands are shown. They share the memory of
@@ -262,12 +287,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.former_entries.bytes
     }
 
-    fn held_for_feeds(&self, at: Position, bytes_max: u64) -> Option<(Epoch, Batch)> {
-        self.log
-            .held(at, bytes_max)
-            .or_else(|| self.former_entries.held(at, bytes_max))
-    }
-
     /// Returns where to read on after [`Self::applied_commands`] has returned `None`.
     #[doc(hidden)]
     pub fn stored_commands(&self, from: Position) -> Option<StoredCommands> {
@@ -294,8 +313,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             .min(self.leading.status.committed);
         let next = from.max(Position(1));
         let before = (next <= last.next()).then(|| EntryStamp {
-            epoch: self.epoch_before(next).unwrap_or_default(),
-            time: self.time_before(next),
+            epoch: self
+                .former_entries
+                .epoch_before(&self.log, next)
+                .unwrap_or_default(),
+            time: self.former_entries.time_before(&self.log, next),
         });
         let mut found = AppliedCommands {
             runs: Vec::new(),
@@ -309,7 +331,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let mut room = bytes_max.max(1);
         while found.next <= last && room > 0 {
             let first = found.next;
-            let Some((epoch, batch)) = self.held_for_feeds(first, room) else {
+            let Some((epoch, batch)) = self.former_entries.held_for_feeds(&self.log, first, room)
+            else {
                 return Some(found).filter(|found| !found.runs.is_empty());
             };
             let batch = batch.slice(0, batch.len().min(last.next().get() - first.get()));
@@ -336,22 +359,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             epoch: self.state.epoch,
             time: self.state.bookkeeping.time,
         })
-    }
-
-    fn epoch_before(&self, next: Position) -> Option<Epoch> {
-        let before = Some(next.prev()).filter(|before| *before > Position::ZERO)?;
-        self.held_for_feeds(before, 1).map(|(epoch, _)| epoch)
-    }
-
-    /// Returns the log time of the last entry before `next` that has one. Zero if the log has
-    /// dropped it. Only the entries with which a new leader begins have none, so they are few.
-    fn time_before(&self, next: Position) -> Timestamp {
-        let earlier = (1..next.get()).rev();
-        let held = earlier.map_while(|at| self.held_for_feeds(Position(at), 1));
-        let mut times = held.map(|(_, batch)| batch.label().time);
-        times
-            .find(|time| *time != Timestamp::ZERO)
-            .unwrap_or_default()
     }
 }
 

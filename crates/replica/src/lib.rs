@@ -18,6 +18,7 @@
 //! | `log_time/` | the clock that decides when keys and sessions expire |
 //! | `comparison/` | digests that members compare, and the repair of a state that differs |
 //! | `rest/` | ticks and heartbeats that a log without work leaves out |
+//! | `space.rs`, `reserve.rs` | full disks and full memory |
 //! | `seal.rs` | the change of a running log to another protocol |
 //!
 //! A driver calls [`Replica::step`] for each event and [`Replica::flush`] once for each iteration of its loop. `flush` gives the
@@ -55,7 +56,9 @@ mod session;
 mod snapshot;
 mod space;
 mod state;
+mod status;
 mod timers;
+mod view;
 mod write;
 
 use alloc::boxed::Box;
@@ -65,9 +68,8 @@ use core::fmt::{self, Debug};
 
 use quorate_core::parts::MemberMap;
 use quorate_core::{
-    Configuration, Epoch, Input, Instant, LinkStatus, Outbox, Output, Position, Rejection,
-    ReplicatedLog, RequestError, RoleKind, SenderInfo, Serial, SnapshotMeta, StateMachine, Status,
-    Ticket,
+    Configuration, Epoch, Input, Instant, Outbox, Output, Position, Rejection, ReplicatedLog,
+    RequestError, RoleKind, SenderInfo, Serial, SnapshotMeta, StateMachine, Status, Ticket,
 };
 
 use self::comparison::Comparison;
@@ -98,8 +100,10 @@ pub use self::snapshot::kept::StateNote;
 pub use self::snapshot::missing::EntryTask;
 use self::snapshot::schedule::Snapshots;
 use self::snapshot::send_queue::Serving;
-pub use self::space::DiskSpace;
+pub use self::space::{DiskSpace, Disks};
 use self::state::{Backlog, Panics, State};
+pub use self::status::ReplicaStatus;
+use self::view::LogView;
 use self::write::early_commit::EarlyCommits;
 use self::write::notices::Notices;
 use self::write::queue::Writes;
@@ -133,8 +137,7 @@ pub struct Replica<L: ReplicatedLog, S: StateMachine> {
     notices: Notices<L::Message>,
     early_commits: EarlyCommits,
     versions: Versions,
-    disks: space::Disks,
-    reserve: reserve::Reserve,
+    disks: Disks,
     rest: rest::Rest<L::Message>,
     crowd: crowd::Crowd,
     sealing: seal::Sealing<L::Message>,
@@ -212,8 +215,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             notices: Notices::default(),
             early_commits: EarlyCommits::default(),
             versions: Versions::default(),
-            disks: space::Disks::default(),
-            reserve: reserve::Reserve::default(),
+            disks: Disks::default(),
             rest: rest::Rest::default(),
             crowd: crowd::Crowd::default(),
             sealing: seal::Sealing::default(),
@@ -221,11 +223,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             outbox: Outbox::new(),
             reply_buffer: Vec::new(),
         }
-    }
-
-    /// Returns how the log sends to each peer, if something other than its own window decides that.
-    pub fn links(&self) -> Vec<LinkStatus> {
-        self.log.links()
     }
 
     /// Processes one event.
@@ -263,18 +260,18 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 data,
             } => self.on_chunk_read(now, to, (snapshot, offset, data), out),
             Event::Received { snapshot, upto } => {
-                if let Some(fetch) = self.fetch_of(snapshot) {
+                if let Some(fetch) = self.snapshots.fetch_of(snapshot) {
                     fetch.on_stored(upto);
                 }
             }
             Event::Fetched { snapshot } => self.on_fetched(now, snapshot, out),
-            Event::FetchFailed { snapshot } => self.on_fetch_failed(snapshot),
+            Event::FetchFailed { snapshot } => self.snapshots.on_fetch_failed(snapshot),
         }
     }
 
     /// Fails every pending request, because the member stops.
     pub fn fail_pending(&mut self, out: &mut Effects<L, S>) {
-        self.take_leave(out);
+        self.rest.take_leave(out);
         self.fail_requests(out);
     }
 
@@ -304,12 +301,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Returns the newest durable snapshot of this member.
     pub const fn snapshot(&self) -> Option<SnapshotMeta> {
         self.snapshots.newest()
-    }
-
-    /// Returns the size of the last complete snapshot and of all entries that were applied since.
-    #[doc(hidden)]
-    pub const fn stored_bytes(&self) -> u64 {
-        self.snapshots.stored_bytes()
     }
 
     /// Returns the status of the log.
@@ -434,7 +425,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             }
             Output::ReadReady { ticket, at } => self.on_read_answer(now, ticket, Ok(at), out),
             Output::Reject { ticket, why } => match self.leading.orders.answer(ticket) {
-                Some(asked) => Self::tell(asked, OrderAnswer::Declined(why), out),
+                Some(asked) => asked.tell(OrderAnswer::Declined(why), out),
                 None if self.on_wish_answer(ticket, Err(why), out) => {}
                 None if self.health.on_transfer_answer(ticket, Err(why), out) => {}
                 None => self.on_read_answer(now, ticket, Err(why), out),
@@ -474,7 +465,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             }
             // The next leader may complete the change that this one has started.
             for asked in self.leading.orders.give_up(Order::Reconfigure) {
-                Self::tell(asked, OrderAnswer::Undecided, out);
+                asked.tell(OrderAnswer::Undecided, out);
             }
         }
         // A configuration that is not committed yet, or is lost because less than a quorum has acknowledged it, may be replaced
@@ -493,6 +484,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     fn no_leader(&self) -> RequestError {
         let Status { leader, epoch, .. } = self.leading.status;
         RequestError::NotLeader { leader, epoch }
+    }
+
+    const fn view(&self) -> LogView<'_, L> {
+        LogView::new(&self.config, &self.log, &self.leading)
     }
 
     fn leads(&self) -> bool {

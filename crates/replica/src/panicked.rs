@@ -84,11 +84,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.condition.failed_command()
     }
 
-    /// Returns `true` while the state is rebuilt. It must not be shown then.
-    pub fn is_rebuilding(&self) -> bool {
-        self.condition.is_rebuilding()
-    }
-
     /// Replaces the state by the one before the first command. Returns `false` if that is not known any more.
     fn restart_state(&mut self) -> bool {
         let Some(mut initial) = self.panics.initial.take() else {
@@ -155,7 +150,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let applied = self.state.applied;
         let failure = if level != ReadLevel::Local {
             RequestError::Stopped
-        } else if self.is_rebuilding() {
+        } else if self.condition.is_rebuilding() {
             let retry_after = self.config.retry_after;
             RequestError::Overloaded { retry_after }
         } else if after > applied {

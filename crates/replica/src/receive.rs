@@ -6,6 +6,7 @@ use super::concerns::Concerns;
 use super::event::{Clock, Effect, Effects};
 use super::read::question::Question;
 use super::snapshot::send_queue::Asked;
+use super::view::LogView;
 use super::{Replica, ReplicaMessage};
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
@@ -44,8 +45,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         self.on_relation(now, (from, info), &parcel);
         self.on_version(from, &parcel, info);
-        self.on_digests(from, info, out);
-        self.on_disks(now, from, info);
+        self.share_doubt(info, out);
+        let view = LogView::new(&self.config, &self.log, &self.leading);
+        self.comparison
+            .on_digests(&view, &self.condition, from, info);
+        self.disks.on_report(now, self.loading(), from, info);
         self.on_receiver(now, from, info);
         if parcel.heartbeat_kind().is_some() {
             self.early_commits.on_heartbeat(from, info);
@@ -156,6 +160,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             ReplicaMessage::ReadFrom { round, .. } => self.time.reads.told_with(to, *round),
             _ => self.time.told().filter(|_| self.leads()),
         };
+        let view = self.view();
         let mut info = SenderInfo {
             wall: Some(clock.wall),
             log_time,
@@ -167,7 +172,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 .follows()
                 .filter(|_| matches!(parcel, ReplicaMessage::ReadAt { .. })),
             rests: self.rests(clock.now, parcel),
-            relation: self.relation_to(to),
+            relation: self.rest.relation_to(&view, to),
             can_wait: self.crowd.can_wait(clock.now)
                 && self.is_vouched_for()
                 && !self.leads()
@@ -175,12 +180,15 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             generation: self.generation(),
             ..SenderInfo::default()
         };
-        self.describe_return(&mut info);
+        self.returning.describe(&view, &mut info);
         self.describe_version(&mut info);
         let epoch = self.leading.status.epoch;
         self.early_commits.describe(epoch, to, parcel, &mut info);
-        self.describe_state(&mut info);
-        self.describe_disks(clock.now, &mut info);
+        let is_copy = self.state.bookkeeping.is_copy(self.config.id);
+        self.comparison
+            .describe(&view, &self.condition, is_copy, &mut info);
+        self.disks
+            .describe(&view, clock.now, self.loading(), &mut info);
         self.describe_fetch(&mut info);
         self.log.describe(&mut info);
         info

@@ -126,6 +126,16 @@ impl Reserve {
     pub(super) fn on_waiting(&mut self, weight: u64) {
         self.wanted = self.wanted.max(Some(weight));
     }
+
+    /// A new leader of Multi-Paxos writes all entries again that it does not know to be chosen.
+    fn has_room_to_lead(&self, log: &impl ReplicatedLog) -> bool {
+        let Some(segment) = self.segment.filter(|segment| segment.is_final) else {
+            return true;
+        };
+        // The voters mostly have the same entries.
+        let weight = log.rewritten_bytes().unwrap_or(0).max(self.found);
+        weight <= SMALL_BYTES || segment.queued + weight <= segment.room(LEFT_BY_COMMANDS)
+    }
 }
 
 /// Returns `true` if a batch has a command for the state machine.
@@ -153,33 +163,25 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let status = &self.leading.status;
         let keeps_found =
             status.role == RoleKind::Candidate || (status.leader.is_none() && !self.leading.room);
-        self.reserve = Reserve {
+        self.disks.journal = Reserve {
             segment: Some(segment),
             taken: 0,
             wanted: self
-                .reserve
+                .disks
+                .journal
                 .wanted
                 .filter(|weight| never_fits(weight) && !refuses()),
-            found: if keeps_found { self.reserve.found } else { 0 },
-            ..self.reserve
+            found: if keeps_found {
+                self.disks.journal.found
+            } else {
+                0
+            },
+            ..self.disks.journal
         };
-        self.reserve.wanted.is_none()
+        self.disks.journal.wanted.is_none()
             && segment.room(LEFT_BY_ENTRIES) > 0
-            && (self.leading.status.leader.is_some() || self.has_room_to_lead())
-    }
-
-    /// A new leader of Multi-Paxos writes all entries again that it does not know to be chosen.
-    fn has_room_to_lead(&self) -> bool {
-        let Some(segment) = self.reserve.segment.filter(|segment| segment.is_final) else {
-            return true;
-        };
-        // The voters mostly have the same entries.
-        let weight = self
-            .log
-            .rewritten_bytes()
-            .unwrap_or(0)
-            .max(self.reserve.found);
-        weight <= SMALL_BYTES || segment.queued + weight <= segment.room(LEFT_BY_COMMANDS)
+            && (self.leading.status.leader.is_some()
+                || self.disks.journal.has_room_to_lead(&self.log))
     }
 
     /// Ends a quiet log of Multi-Paxos with a no-op while a disk is full.
@@ -189,20 +191,20 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     #[inline]
     pub(super) fn record_commit(&mut self, clock: Clock, out: &mut Effects<L, S>) {
         let last = self.leading.status.last;
-        let is_due = self.reserve.is_kept()
+        let is_due = self.disks.journal.is_kept()
             && self.leads()
-            && self.is_any_full()
-            && last != self.reserve.recorded
+            && self.disks.is_any_full(&self.view())
+            && last != self.disks.journal.recorded
             && self.log.rewritten_bytes() == Some(0);
         if !is_due {
             return;
         }
-        self.reserve.settled.take_if(|(end, _)| *end != last);
-        let (_, since) = *self.reserve.settled.get_or_insert((last, clock.now));
+        self.disks.journal.settled.take_if(|(end, _)| *end != last);
+        let (_, since) = *self.disks.journal.settled.get_or_insert((last, clock.now));
         if clock.now.since(since) >= NOTICE_TIME {
             let noop = Batch::noop(self.log_time(clock));
             if self.propose(clock, noop, out).is_none() {
-                self.reserve.recorded = last.next();
+                self.disks.journal.recorded = last.next();
             }
         }
     }
@@ -216,28 +218,28 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let mut weight = 0;
         message.batches(&mut |batch| weight += batch.weight());
         let mut waits = false;
-        if !self.reserve.fits(weight) {
+        if !self.disks.journal.fits(weight) {
             message.batches(&mut |batch| waits |= has_commands(batch));
         }
         if !waits && self.leading.status.role == RoleKind::Candidate {
-            self.reserve.found += weight;
-            waits = !self.has_room_to_lead();
+            self.disks.journal.found += weight;
+            waits = !self.disks.journal.has_room_to_lead(&self.log);
         }
         if waits {
-            self.reserve.on_waiting(weight);
+            self.disks.journal.on_waiting(weight);
         } else {
-            self.reserve.on_taken(weight);
+            self.disks.journal.on_taken(weight);
         }
         !waits
     }
 
     /// Returns `true` if commands wait for a later iteration.
     pub const fn waits_for_room(&self) -> bool {
-        self.reserve.wanted.is_some() && self.leading.room
+        self.disks.journal.wanted.is_some() && self.leading.room
     }
 
     /// Returns `true` if this iteration has taken any.
     pub const fn has_taken_room(&self) -> bool {
-        self.reserve.taken > 0
+        self.disks.journal.taken > 0
     }
 }

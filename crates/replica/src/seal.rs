@@ -79,12 +79,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.snapshots.want_proof(is_expected);
     }
 
-    /// Returns `true` if the last snapshot was begun only for a seal that is not planned any more.
-    #[doc(hidden)]
-    pub fn is_last_snapshot_needless(&self) -> bool {
-        self.snapshots.is_last_needless()
-    }
-
     /// Proposes the seal of this `generation`, if this member leads that.
     #[doc(hidden)]
     pub fn seal(&mut self, clock: Clock, generation: u32, out: &mut Effects<L, S>) {
@@ -230,7 +224,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.rest.forget_peers();
         for order in [Order::Promote, Order::Transfer] {
             for asked in self.leading.orders.give_up(order) {
-                Self::tell(asked, OrderAnswer::Undecided, out);
+                asked.tell(OrderAnswer::Undecided, out);
             }
         }
         self.on_status(out);
@@ -362,7 +356,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let Ok(offer) = postcard::from_bytes::<Offer>(&data.body()) else {
             return;
         };
-        if self.succeed(&offer.generation, out) || self.is_catching_up() || self.is_rebuilding() {
+        if self.succeed(&offer.generation, out)
+            || self.is_catching_up()
+            || self.condition.is_rebuilding()
+        {
             return;
         }
         match offer.snapshot {

@@ -2,7 +2,7 @@
 
 use alloc::collections::VecDeque;
 
-use quorate_core::{Committed, Epoch, Position, Ticket};
+use quorate_core::{Committed, Epoch, Position, StateMachine, Ticket, Timestamp};
 
 use super::snapshot::bookkeeping::Bookkeeping;
 use super::snapshot::image::Restored;
@@ -38,6 +38,13 @@ impl<S> State<S> {
     pub(super) fn configured(&self) -> Position {
         let last = self.bookkeeping.configured.as_ref();
         last.map_or(Position::ZERO, |(at, _)| *at)
+    }
+}
+
+impl<S: StateMachine> State<S> {
+    pub(super) fn next_expiry(&self) -> Option<Timestamp> {
+        let sessions = self.bookkeeping.sessions.wakeup();
+        sessions.into_iter().chain(self.machine.wakeup()).min()
     }
 }
 

@@ -24,7 +24,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         first.add(self.serving.deadline());
         first.add(self.leading.orders.deadline());
         first.add(self.expiry_deadline());
-        first.add(self.vouching_deadline());
+        first.add(self.rest.vouching_deadline());
         first.add(self.comparison.deadline());
         first.add(self.promotions.deadline());
         first.add(self.version_deadline());
@@ -45,7 +45,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             let parcel = ReplicaMessage::Log(message);
             out.push(Effect::Send { to, parcel });
         });
-        self.give_up_orders(now, out);
+        self.leading.orders.give_up_overdue(now, out);
         let failure = self.no_leader();
         let mut fail = |ticket, failure| out.push(Effect::Fail { ticket, failure });
         self.writes.expire(now, failure, &mut fail);

@@ -154,7 +154,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
     /// Passes on what the driver knows before each turn: the room in memory, and whether anybody watches the state.
     #[doc(hidden)]
     pub fn note_surroundings(&mut self, memory_room: Option<u64>, is_watched: bool) {
-        self.replica.set_memory_room(memory_room);
+        self.replica.disks_mut().set_memory_room(memory_room);
         self.is_watched = is_watched;
     }
 

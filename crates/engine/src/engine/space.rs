@@ -116,14 +116,14 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         self.space.no_room = spare_bytes.is_none();
         self.space.lacks_headroom = segment.is_some() && driver.io().lacks_headroom();
         if let Some(segment) = segment {
-            self.replica.set_disk_reserve(segment.share());
+            self.replica.disks_mut().set_reserve(segment.share());
         } else if let Some(bytes) = spare_bytes.filter(|bytes| *bytes < u64::MAX) {
-            self.replica.set_disk_reserve(bytes / 2);
+            self.replica.disks_mut().set_reserve(bytes / 2);
         }
         let is_half_full = self.replica.status().bytes > self.config.budget.log / 2;
         let newest = self.replica.snapshot();
         if let Some(is_full) = self.space.follow_full(newest, is_half_full) {
-            self.replica.set_disk_full(is_full);
+            self.replica.disks_mut().set_full(is_full);
             self.replica.name_all_concerns();
             if is_full {
                 driver.queue_snapshot_task(SnapshotTask::ForgetEntries);

@@ -260,18 +260,19 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
     #[doc(hidden)]
     pub fn describe(&self, copy: &mut CopyStatus) {
         let replica = &self.replica;
+        let status = replica.describe();
         copy.log = replica.status();
         copy.applied = replica.applied();
         copy.version = replica.machine().version_in_use();
         copy.snapshot = replica.snapshot();
-        copy.bytes = replica.stored_bytes();
-        copy.fetch = replica.snapshot_fetch();
+        copy.bytes = status.stored_bytes;
+        copy.fetch = status.fetch;
         (copy.commands_open, copy.command_bytes_open, copy.reads_open) = replica.open();
         copy.backlog_bytes = replica.backlog_bytes();
         copy.is_returning = replica.participation() == Participation::Excluded;
-        copy.differs_since = replica.differs_since();
-        copy.disputed_since = replica.disputed_since();
-        copy.undecided_since = replica.undecided_since();
+        copy.differs_since = status.differs_since;
+        copy.disputed_since = status.disputed_since;
+        copy.undecided_since = status.undecided_since;
         copy.is_unconfirmed = replica.is_unconfirmed();
 
         let space = replica.disk_space(self.now);
@@ -282,12 +283,12 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         copy.is_member_memory_full = space.is_voter_memory_full;
         let unsaved = self.space.unsaved(copy.snapshot);
         // Nothing would repeat a needless snapshot, so its failure would never end.
-        copy.unsaved = unsaved.filter(|_| !replica.is_last_snapshot_needless());
+        copy.unsaved = unsaved.filter(|_| !status.is_last_snapshot_needless);
         copy.is_unstorable = self.space.is_unstorable && unsaved == Some(Unsaved::Undecodable);
         copy.lacks_room_to_fetch = self.space.lacks_room_to_fetch(copy.snapshot);
 
-        copy.slows_writes_for = replica.slows_writes_for();
-        copy.outpaced = replica.outpaced();
+        copy.slows_writes_for = status.slows_writes_for;
+        copy.outpaced = status.outpaced;
         copy.sealing = replica.seal_status();
         copy.is_gaining_voters =
             copy.log.committed < self.recovered_last && self.is_gaining_voters();

@@ -8,6 +8,7 @@ use quorate_core::parts::MemberMap;
 use quorate_core::{NodeId, Position, ReplicatedLog, SnapshotMeta, StateMachine};
 
 use crate::Replica;
+use crate::snapshot::bookkeeping::Bookkeeping;
 
 /// Knowledge about the states on which a majority has agreed.
 #[derive(Debug, Default)]
@@ -20,17 +21,18 @@ pub(crate) struct Copies {
     pub(crate) fetched: Option<(SnapshotMeta, NodeId)>,
 }
 
-impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
+impl Bookkeeping {
     /// Returns `true` if another member has computed the state, and no majority has agreed on it.
-    pub(super) fn is_copy(&self) -> bool {
-        let author = self.state.bookkeeping.author;
-        author.is_some_and(|author| author != self.config.id)
+    pub(crate) fn is_copy(&self, own: NodeId) -> bool {
+        self.author.is_some_and(|author| author != own)
     }
+}
 
+impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Records that the state at `at` was that of a majority.
     pub(super) fn confirm_state(&mut self, at: Position) {
         self.comparison.copies.confirmed = Some(at);
-        if self.is_copy() {
+        if self.state.bookkeeping.is_copy(self.config.id) {
             self.state.bookkeeping.author = Some(self.config.id);
             // A snapshot that continues the received one would keep its author.
             self.snapshots.complete_next();
@@ -43,7 +45,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let Some((_, from)) = copies.fetched.filter(|(fetched, _)| *fetched == snapshot) else {
             return;
         };
-        // Earlier versions name no author.
+        // A snapshot that an earlier release has stored names no author.
         self.state.bookkeeping.author.get_or_insert(from);
         if copies.others.get(&from) >= Some(&snapshot.position) {
             self.confirm_state(snapshot.position);

@@ -18,6 +18,7 @@ mod digests;
 mod unconfirmed;
 
 use alloc::format;
+use core::time::Duration;
 
 use quorate_core::parts::earlier;
 use quorate_core::{
@@ -28,12 +29,24 @@ use quorate_core::{
 use self::copies::Copies;
 use self::digests::Digests;
 use super::Replica;
+use super::condition::Condition;
 use super::event::{Clock, Effects};
+use super::view::LogView;
 
 /// Log time between two digests, in milliseconds.
 const EVERY_MILLIS: u64 = 500;
 /// Time after a digest at which the leader adds an entry for the next one, if nobody else does.
-const UNSEEN_MAX: core::time::Duration = core::time::Duration::from_secs(1);
+const UNSEEN_MAX: Duration = Duration::from_secs(1);
+
+/// Result of comparing this member's state with that of the majority.
+enum Verdict {
+    /// They are equal at this log index.
+    Agrees(Position),
+    /// They differ at this log index.
+    Differs(Position),
+    /// No majority has agreed on a state for which this member has a digest.
+    Open,
+}
 
 /// State of the comparison.
 #[derive(Debug, Default)]
@@ -103,35 +116,173 @@ impl Comparison {
         self.digests.clear_own();
         self.wrong = None;
     }
+
+    pub(super) const fn disputed_since(&self) -> Option<Position> {
+        self.disputed
+    }
+
+    #[inline]
+    pub(super) fn undecided_since(&self) -> Option<Position> {
+        self.contested.or(self.disputed)
+    }
+
+    #[inline]
+    pub(super) fn agreed_upto(&self) -> Position {
+        self.copies.confirmed.unwrap_or_default()
+    }
+
+    /// Adds the digests for the other members.
+    pub(super) fn describe<L: ReplicatedLog>(
+        &self,
+        view: &LogView<'_, L>,
+        condition: &Condition,
+        is_copy: bool,
+        info: &mut SenderInfo,
+    ) {
+        let is_newer = |own: &StateDigest| self.wrong.is_none_or(|wrong| own.at >= wrong.at);
+        let own = self.digests.own().filter(is_newer).or(self.wrong);
+        info.state = own.filter(|_| view.log.is_sound());
+        if condition.is_unconfirmed() {
+            info.state = Some(StateDigest::WITHHELD);
+        }
+        info.overruled = condition.differs_since().is_some();
+        info.copied = is_copy;
+        info.confirmed = self.copies.confirmed;
+        if view.leads() {
+            info.agreed = self.digests.agreed();
+            info.disputed = self.disputed;
+        }
+    }
+
+    /// Processes the digests that `from` sends.
+    pub(super) fn on_digests<L: ReplicatedLog>(
+        &mut self,
+        view: &LogView<'_, L>,
+        condition: &Condition,
+        from: NodeId,
+        info: &SenderInfo,
+    ) {
+        let leader = view.status().leader;
+        if !view.configuration().contains(from) && leader != Some(from) {
+            return;
+        }
+        if let Some(confirmed) = info.confirmed {
+            self.copies.others.insert(from, confirmed);
+        }
+        if let Some(state) = info.state
+            && [Some(view.id()), Some(from)].contains(&leader)
+        {
+            self.digests.set_overruled(from, info.overruled);
+            self.due |= self.digests.report(from, state, info.copied);
+        }
+        if condition.is_unconfirmed() && info.sent.is_some() && info.state.is_none() {
+            // That member has started again without doubt, and has no digest yet.
+            self.digests.forget(from);
+        }
+        if leader == Some(from) {
+            self.disputed = info.disputed;
+            self.due |= info.agreed.is_some_and(|agreed| self.digests.agree(agreed));
+        }
+    }
+
+    /// Compares this member's digests with those of the others. A leader first finds the majority.
+    fn judge<L: ReplicatedLog>(
+        &mut self,
+        view: &LogView<'_, L>,
+        condition: &mut Condition,
+        is_copy: bool,
+    ) -> Verdict {
+        if condition.is_unconfirmed() {
+            self.seek_confirmation(view, condition);
+        }
+        let digests = &mut self.digests;
+        if view.leads()
+            && let Ok(quorum) = view.configuration().quorum()
+        {
+            let is_copy = is_copy || condition.is_unconfirmed();
+            digests.set_overruled(view.id(), condition.differs_since().is_some());
+            digests.count(view.id(), is_copy, &quorum, view.configuration().members());
+            self.disputed = digests.disputed();
+            self.contradicted = digests.has_dissenter() || digests.has_unconfirmed();
+        }
+        // It outlasts the digests that have shown it, which a new leader has to collect again.
+        self.contested = self
+            .contested
+            .filter(|at| digests.is_open(*at))
+            .or_else(|| digests.contradicted());
+        match digests.compare().filter(|_| view.log.is_sound()) {
+            Some((at, true)) => {
+                self.on_match(condition);
+                Verdict::Agrees(at)
+            }
+            Some((at, false)) => Verdict::Differs(at),
+            // A majority may be far off while members are down or hold copies. A state that equals
+            // the leader's is as good as the snapshot that the leader would send.
+            None => {
+                let leader = view.status().leader;
+                if leader.is_some_and(|leader| digests.shares_open_state(leader)) {
+                    self.on_match(condition);
+                }
+                Verdict::Open
+            }
+        }
+    }
+
+    const fn on_match(&mut self, condition: &mut Condition) {
+        condition.on_match();
+        self.wrong = None;
+    }
+
+    /// Returns `true` if some member waits for the next comparison.
+    fn is_awaited<L: ReplicatedLog>(&self, view: &LogView<'_, L>, condition: &Condition) -> bool {
+        if condition.is_unconfirmed() {
+            // Without a witness, the entries would only fill a log that cannot be compacted.
+            let members = view.configuration().members();
+            self.digests.has_witness(members, view.id())
+        } else {
+            condition.is_wrong() || self.contradicted
+        }
+    }
+
+    /// Returns `true` once in each interval between digests, while a comparison is awaited.
+    fn is_repeat_due(&mut self, now: Instant) -> bool {
+        self.lacks = None;
+        let is_due = self.again.is_none_or(|again| again <= now);
+        if is_due {
+            self.again = Some(now + Duration::from_millis(EVERY_MILLIS));
+        }
+        is_due
+    }
+
+    /// Returns `true` if no digest includes the last change of the state, and none was taken for a
+    /// while. Call it while no comparison is awaited.
+    fn is_unseen<L: ReplicatedLog>(
+        &mut self,
+        view: &LogView<'_, L>,
+        machine: &impl StateMachine,
+        now: Instant,
+        is_vouched_for: bool,
+    ) -> bool {
+        self.again = None;
+        let last = self.digests.own().map_or(Position::ZERO, |own| own.at);
+        let is_compared = machine.digest_version().is_some();
+        if self.changed <= last || !is_compared || view.configuration().members().len() < 2 {
+            self.lacks = None;
+            return false;
+        }
+        let is_due = self
+            .lacks
+            .is_some_and(|(since, at)| since == last && at <= now);
+        if is_due || self.lacks.is_none_or(|(since, _)| since != last) {
+            // The entry costs more than a lone write, and the next write may make it needless.
+            let timeout = UNSEEN_MAX * if is_vouched_for { 2 } else { 1 };
+            self.lacks = Some((last, now + timeout));
+        }
+        is_due
+    }
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
-    /// Returns the first log index at which this member's state differed from that of a majority, until it agrees again.
-    ///
-    /// Meanwhile the member repairs itself. It answers no reads and takes no commands.
-    pub const fn differs_since(&self) -> Option<Position> {
-        self.condition.differs_since()
-    }
-
-    /// Returns a log index at which the members' states differ, if no majority agrees on one. Then nobody can tell who is wrong.
-    pub const fn disputed_since(&self) -> Option<Position> {
-        self.comparison.disputed
-    }
-
-    /// Does the same at once, although a majority may yet decide. An idle log gets no further digests.
-    #[doc(hidden)]
-    pub fn undecided_since(&self) -> Option<Position> {
-        self.comparison.contested.or(self.comparison.disputed)
-    }
-
-    /// Returns the last log index at which this member's state was that of a majority, or zero.
-    ///
-    /// States are compared twice a second, and before the first later log time behind an entry that closes
-    /// [`SessionId::ZERO`](quorate_core::SessionId::ZERO).
-    pub fn agreed_upto(&self) -> Position {
-        self.comparison.copies.confirmed.unwrap_or_default()
-    }
-
     /// Takes a digest of the state if one was asked for, or `next`, the log time of the next entry, begins another interval.
     pub(super) fn take_digest(&mut self, next: Timestamp, is_noop: bool) {
         let interval = |time: Timestamp| time.as_millis() / EVERY_MILLIS;
@@ -154,114 +305,25 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.comparison.due |= self.comparison.digests.take(own);
         // Other digests travel with the next write, or are followed by a no-op.
         if is_asked || is_noop {
-            self.spread_facts();
-        }
-    }
-
-    /// Adds the digests for the other members.
-    pub(super) fn describe_state(&self, info: &mut SenderInfo) {
-        let Comparison {
-            digests,
-            disputed,
-            wrong,
-            ..
-        } = &self.comparison;
-        let is_newer = |own: &StateDigest| wrong.is_none_or(|wrong| own.at >= wrong.at);
-        let own = digests.own().filter(is_newer).or(*wrong);
-        info.state = own.filter(|_| self.log.is_sound());
-        if self.is_unconfirmed() {
-            info.state = Some(StateDigest::WITHHELD);
-        }
-        info.overruled = self.condition.differs_since().is_some();
-        (info.copied, info.confirmed) = (self.is_copy(), self.comparison.copies.confirmed);
-        if self.leads() {
-            (info.agreed, info.disputed) = (digests.agreed(), *disputed);
-        }
-    }
-
-    /// Processes the digests that `from` sends.
-    pub(super) fn on_digests(&mut self, from: NodeId, info: &SenderInfo, out: &mut Effects<L, S>) {
-        self.share_doubt(info, out);
-        if !self.log.configuration().contains(from) && self.leading.status.leader != Some(from) {
-            return;
-        }
-        let comparison = &mut self.comparison;
-        if let Some(confirmed) = info.confirmed {
-            comparison.copies.others.insert(from, confirmed);
-        }
-        let leader = self.leading.status.leader;
-        if let Some(state) = info.state
-            && [Some(self.config.id), Some(from)].contains(&leader)
-        {
-            comparison.digests.set_overruled(from, info.overruled);
-            comparison.due |= comparison.digests.report(from, state, info.copied);
-        }
-        if self.condition.is_unconfirmed() && info.sent.is_some() && info.state.is_none() {
-            // That member has started again without doubt, and has no digest yet.
-            comparison.digests.forget(from);
-        }
-        if leader == Some(from) {
-            comparison.disputed = info.disputed;
-            comparison.due |= info
-                .agreed
-                .is_some_and(|agreed| comparison.digests.agree(agreed));
+            self.rest.spread_facts();
         }
     }
 
     /// Compares the states after new digests, and repairs this member's if it differs from that of the majority.
     pub(super) fn compare_states(&mut self, clock: Clock, out: &mut Effects<L, S>) {
         if core::mem::take(&mut self.comparison.due) && self.condition.may_compare() {
-            self.judge_state(clock.now, out);
+            let view = LogView::new(&self.config, &self.log, &self.leading);
+            let is_copy = self.state.bookkeeping.is_copy(self.config.id);
+            match self.comparison.judge(&view, &mut self.condition, is_copy) {
+                Verdict::Agrees(at) => self.confirm_state(at),
+                Verdict::Differs(at) => self.on_mismatch(clock.now, at, out),
+                Verdict::Open => {}
+            }
         }
         if self.leads() {
             self.leave_wrong_state(clock.now, out);
             self.provoke_comparison(clock, out);
         }
-    }
-
-    fn judge_state(&mut self, now: Instant, out: &mut Effects<L, S>) {
-        if self.is_unconfirmed() {
-            self.seek_confirmation();
-        }
-        if self.leads()
-            && let Ok(quorum) = self.log.configuration().quorum()
-        {
-            let is_copy = self.is_copy() || self.is_unconfirmed();
-            let digests = &mut self.comparison.digests;
-            digests.set_overruled(self.config.id, self.condition.differs_since().is_some());
-            let members = self.log.configuration().members();
-            digests.count(self.config.id, is_copy, &quorum, members);
-            self.comparison.disputed = digests.disputed();
-            self.comparison.contradicted = digests.has_dissenter() || digests.has_unconfirmed();
-        }
-        let Comparison {
-            digests, contested, ..
-        } = &mut self.comparison;
-        // It outlasts the digests that have shown it, which a new leader has to collect again.
-        *contested = contested
-            .filter(|at| digests.is_open(*at))
-            .or_else(|| digests.contradicted());
-        let compared = self.comparison.digests.compare();
-        match compared.filter(|_| self.log.is_sound()) {
-            Some((at, true)) => {
-                self.on_match();
-                self.confirm_state(at);
-            }
-            Some((at, false)) => self.on_mismatch(now, at, out),
-            // A majority may be far off while members are down or hold copies. A state that equals
-            // the leader's is as good as the snapshot that the leader would send.
-            None => {
-                let (leader, digests) = (self.leading.status.leader, &self.comparison.digests);
-                if leader.is_some_and(|leader| digests.shares_open_state(leader)) {
-                    self.on_match();
-                }
-            }
-        }
-    }
-
-    fn on_match(&mut self) {
-        self.condition.on_match();
-        self.comparison.wrong = None;
     }
 
     /// Rebuilds a state that differs at `at`. Ends the member if it has done so already.
@@ -291,53 +353,18 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Adds an entry if a member waits for the next comparison, and no client writes.
     fn provoke_comparison(&mut self, clock: Clock, out: &mut Effects<L, S>) {
-        let is_awaited = if self.is_unconfirmed() {
-            // Without a witness, the entries would only fill a log that cannot be compacted.
-            let members = self.log.configuration().members();
-            self.comparison.digests.has_witness(members, self.config.id)
+        let view = LogView::new(&self.config, &self.log, &self.leading);
+        let is_due = if self.comparison.is_awaited(&view, &self.condition) {
+            self.comparison.is_repeat_due(clock.now)
         } else {
-            self.condition.is_wrong() || self.comparison.contradicted
+            let is_vouched_for = self.is_vouched_for();
+            self.comparison
+                .is_unseen(&view, &self.state.machine, clock.now, is_vouched_for)
+                && !self.is_host_overloaded()
         };
-        if !is_awaited {
-            self.comparison.again = None;
-            if self.is_unseen(clock.now) && !self.is_host_overloaded() {
-                self.propose_for_comparison(clock, out);
-            }
-            return;
+        if is_due {
+            let time = self.log_time(clock);
+            self.propose(clock, Batch::noop(time), out);
         }
-        self.comparison.lacks = None;
-        if self.comparison.again.is_none_or(|again| again <= clock.now) {
-            let pause = core::time::Duration::from_millis(EVERY_MILLIS);
-            self.comparison.again = Some(clock.now + pause);
-            self.propose_for_comparison(clock, out);
-        }
-    }
-
-    fn propose_for_comparison(&mut self, clock: Clock, out: &mut Effects<L, S>) {
-        let time = self.log_time(clock);
-        self.propose(clock, Batch::noop(time), out);
-    }
-
-    /// Returns `true` if no digest includes the last change of the state, and none was taken for a while.
-    fn is_unseen(&mut self, now: Instant) -> bool {
-        // The entry costs more than a lone write, and the next write may make it needless.
-        let patience = UNSEEN_MAX * if self.is_vouched_for() { 2 } else { 1 };
-        let Comparison {
-            digests,
-            changed,
-            lacks,
-            ..
-        } = &mut self.comparison;
-        let last = digests.own().map_or(Position::ZERO, |own| own.at);
-        let compared = self.state.machine.digest_version().is_some();
-        if *changed <= last || !compared || self.log.configuration().members().len() < 2 {
-            *lacks = None;
-            return false;
-        }
-        let due = lacks.is_some_and(|(since, at)| since == last && at <= now);
-        if due || lacks.is_none_or(|(since, _)| since != last) {
-            *lacks = Some((last, now + patience));
-        }
-        due
     }
 }

@@ -7,8 +7,26 @@
 
 use quorate_core::{Position, ReplicatedLog, SenderInfo, StateDigest, StateMachine};
 
+use super::Comparison;
 use crate::Replica;
+use crate::condition::Condition;
 use crate::event::Effects;
+use crate::view::LogView;
+
+impl Comparison {
+    /// Ends the doubt if another member has the same state behind all old commands.
+    pub(super) fn seek_confirmation<L: ReplicatedLog>(
+        &mut self,
+        view: &LogView<'_, L>,
+        condition: &mut Condition,
+    ) {
+        // A new leader may have dropped entries.
+        self.last_old = self.last_old.min(view.status().last);
+        if view.log.is_sound() && self.digests.is_shared_since(self.last_old) {
+            condition.on_confirmed();
+        }
+    }
+}
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Holds the state back until another member has confirmed it. Call it before the first input.
@@ -25,22 +43,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Lets an empty member share the doubt of a sender, whose old commands it is about to apply.
-    pub(super) fn share_doubt(&mut self, info: &SenderInfo, out: &mut Effects<L, S>) {
+    pub(crate) fn share_doubt(&mut self, info: &SenderInfo, out: &mut Effects<L, S>) {
         let is_empty = self.leading.status.last == Position::ZERO;
         if info.state == Some(StateDigest::WITHHELD) && is_empty && !self.is_unconfirmed() {
             self.await_confirmation();
             // Commands that wait for a leader would get their replies from the state in doubt.
             self.fail_requests(out);
-        }
-    }
-
-    /// Ends the doubt if another member has the same state behind all old commands.
-    pub(super) fn seek_confirmation(&mut self) {
-        let comparison = &mut self.comparison;
-        // A new leader may have dropped entries.
-        comparison.last_old = comparison.last_old.min(self.leading.status.last);
-        if self.log.is_sound() && comparison.digests.is_shared_since(comparison.last_old) {
-            self.condition.on_confirmed();
         }
     }
 }

@@ -156,7 +156,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.health.note_leadership(now, &self.leading.status);
         let every = self.health.config.every;
         // The preferred member may return with a program for which no host vouches.
-        if self.relies_on_hosts()
+        if self.rest.relies_on_hosts()
             && self.health.next.is_none()
             && !every.is_zero()
             && self.may_prefer()
@@ -270,15 +270,19 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let committed = self.leading.status.committed;
         let priority_of = |id| priority(self.log.configuration(), id);
         let voters = self.log.configuration().voters();
-        let candidates = self.peers_as_heard().into_iter().filter_map(|peer| {
-            let (health, at) = *self.health.told.get(&peer.id)?;
-            let lag = committed.0.saturating_sub(peer.matched.0);
-            let near = lag <= Promotions::LAG_MAX && self.health.is_new(now, peer.heard);
-            let fit = near && self.health.is_new(now, at) && voters.contains(&peer.id);
-            let preferred = priority_of(peer.id) > priority_of(self.config.id);
-            let why = self.health.against(own, health, preferred && fit)?;
-            fit.then_some((why, peer, health))
-        });
+        let candidates = self
+            .rest
+            .peers_as_heard(&self.log)
+            .into_iter()
+            .filter_map(|peer| {
+                let (health, at) = *self.health.told.get(&peer.id)?;
+                let lag = committed.0.saturating_sub(peer.matched.0);
+                let near = lag <= Promotions::LAG_MAX && self.health.is_new(now, peer.heard);
+                let fit = near && self.health.is_new(now, at) && voters.contains(&peer.id);
+                let preferred = priority_of(peer.id) > priority_of(self.config.id);
+                let why = self.health.against(own, health, preferred && fit)?;
+                fit.then_some((why, peer, health))
+            });
         let best = candidates.max_by_key(|(why, peer, health)| {
             let slow = *why != TransferReason::Priority;
             let quick = (Reverse(health.disk), Reverse(health.link));

@@ -123,19 +123,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.time.differences.pop()
     }
 
-    fn next_expiry(&self) -> Option<Timestamp> {
-        let sessions = self.state.bookkeeping.sessions.wakeup();
-        sessions
-            .into_iter()
-            .chain(self.state.machine.wakeup())
-            .min()
-    }
-
     /// Returns the time at which this leader looks again whether something has expired.
     pub(crate) fn expiry_deadline(&self) -> Option<Instant> {
         let is_near = |at| at <= self.time.log_time.last().plus_millis(NEAR_MILLIS);
         let is_needed =
-            |_: &Instant| !self.is_vouched_for() || self.next_expiry().is_some_and(is_near);
+            |_: &Instant| !self.is_vouched_for() || self.state.next_expiry().is_some_and(is_near);
         self.leading.advance.filter(is_needed)
     }
 
@@ -151,7 +143,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return;
         }
         let due = |at| at <= time && at > self.state.bookkeeping.time;
-        self.leading.advance = match self.next_expiry() {
+        self.leading.advance = match self.state.next_expiry() {
             Some(at) if due(at) => {
                 // A rejected no-op is repeated after the same time as an accepted one.
                 self.propose(clock, Batch::noop(time), out);

@@ -55,7 +55,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Returns a learner that has caught up: the same as before, or else the first.
     fn closest(&self, now: Instant) -> Option<(NodeId, AutoPromotion)> {
         let committed = self.leading.status.committed;
-        let peers = self.peers_as_heard();
+        let peers = self.rest.peers_as_heard(&self.log);
         let close = |id| answers(&peers, now, id, Some(committed));
         let mut all = awaiting_promotion(self.log.configuration()).filter(|(id, _)| close(*id));
         let before = self.promotions.close.map(|(id, _)| id);
@@ -76,7 +76,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let (own, voters) = (self.config.id, target.voters());
         let coming = voters.iter().filter(|id| !present.votes(**id));
         let committed = self.leading.status.committed;
-        let peers = self.peers_as_heard();
+        let peers = self.rest.peers_as_heard(&self.log);
         let answers = |id: NodeId, upto| id == own || answers(&peers, now, id, upto);
         let mut behind = coming.filter(|id| !answers(**id, Some(committed)));
         if let Some(behind) = behind.next() {

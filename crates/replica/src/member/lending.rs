@@ -42,7 +42,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let (missing, first) = (asked.snapshot, Position(asked.offset));
         let (last, bytes_max) = ((missing.position, missing.epoch), u64::from(asked.length));
         let bytes = |first, runs| Some(encode(&Runs { first, runs }).to_bytes());
-        let (snapshot, offset, data) = if let Some(held) = self.held_entries(asked) {
+        let (snapshot, offset, data) = if let Some(held) = held_entries(&self.log, asked) {
             (missing, first, bytes(first, held.runs))
         } else if let Some(found) = self.returning.salvage.up_to(last, first, bytes_max) {
             let Appended { after, runs } = found;
@@ -58,31 +58,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         };
         let to = asked.to;
         out.push(Effect::Send { to, parcel });
-    }
-
-    /// Returns `true` if this log holds the last missing entry.
-    fn holds(&self, missing: SnapshotMeta) -> bool {
-        let last = self.log.held(missing.position, 1);
-        last.is_some_and(|(epoch, _)| epoch == missing.epoch)
-    }
-
-    /// Returns the first of the missing entries, if this log holds the last one.
-    fn held_entries(&self, asked: &Asked) -> Option<Runs> {
-        let (missing, first) = (asked.snapshot, Position(asked.offset));
-        let is_same = self.holds(missing);
-        let (mut at, mut left) = (first, u64::from(asked.length));
-        let mut runs = Vec::new();
-        while is_same && at <= missing.position && left > 0 {
-            let Some((epoch, batch)) = self.log.held(at, left) else {
-                break;
-            };
-            let count = batch.len().min(missing.position.get() + 1 - at.get());
-            let batch = batch.slice(0, count);
-            left = left.saturating_sub(batch.weight());
-            at = at.plus(count);
-            runs.push((epoch, batch));
-        }
-        (!runs.is_empty()).then_some(Runs { first, runs })
     }
 
     /// Returns the offer of the newest snapshot, if the log has dropped the first missing entry.
@@ -103,8 +78,33 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             first: Position::ZERO,
             snapshot,
             configured: self.state.bookkeeping.configured.clone(),
-            is_continued: self.holds(asked.snapshot),
+            is_continued: holds(&self.log, asked.snapshot),
         };
         postcard::to_vec(&offer).ok().map(Bytes::from)
     }
+}
+
+/// Returns `true` if `log` holds the last missing entry.
+fn holds(log: &impl ReplicatedLog, missing: SnapshotMeta) -> bool {
+    let last = log.held(missing.position, 1);
+    last.is_some_and(|(epoch, _)| epoch == missing.epoch)
+}
+
+/// Returns the first of the missing entries, if `log` holds the last one.
+fn held_entries(log: &impl ReplicatedLog, asked: &Asked) -> Option<Runs> {
+    let (missing, first) = (asked.snapshot, Position(asked.offset));
+    let is_same = holds(log, missing);
+    let (mut at, mut left) = (first, u64::from(asked.length));
+    let mut runs = Vec::new();
+    while is_same && at <= missing.position && left > 0 {
+        let Some((epoch, batch)) = log.held(at, left) else {
+            break;
+        };
+        let count = batch.len().min(missing.position.get() + 1 - at.get());
+        let batch = batch.slice(0, count);
+        left = left.saturating_sub(batch.weight());
+        at = at.plus(count);
+        runs.push((epoch, batch));
+    }
+    (!runs.is_empty()).then_some(Runs { first, runs })
 }

@@ -118,7 +118,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             MemberOrder::Reconfigure(change) => {
                 if let Some(why) = self.unready(now, &change) {
                     let why = Rejection::Change(why);
-                    return Self::tell(asked, OrderAnswer::Declined(why), out);
+                    return asked.tell(OrderAnswer::Declined(why), out);
                 }
                 let ticket = self.order(asked, Order::Reconfigure, out);
                 self.step_log(now, Input::Reconfigure { ticket, change }, out);
@@ -157,7 +157,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         } else {
             let epoch = present;
             let why = Rejection::NotLeader { leader, epoch };
-            Self::tell(asked, OrderAnswer::Declined(why), out);
+            asked.tell(OrderAnswer::Declined(why), out);
         }
     }
 
@@ -175,33 +175,13 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
     }
 
-    /// Ends orders that the leader has not answered in time.
-    pub(crate) fn give_up_orders(&mut self, now: Instant, out: &mut Effects<L, S>) {
-        let sent = &mut self.leading.orders.sent;
-        while sent.front().is_some_and(|sent| sent.until <= now)
-            && let Some(Sent { ticket, .. }) = sent.pop_front()
-        {
-            out.push(Effect::Report(Report::Undecided { ticket }));
-        }
-    }
-
     /// Stores an order and returns its request id for the log.
     fn order(&mut self, asked: Asked, order: Order, out: &mut Effects<L, S>) -> Ticket {
         let inner = self.next_ticket();
         if let Some(asked) = self.leading.orders.take(inner, asked, order) {
-            Self::tell(asked, OrderAnswer::Undecided, out);
+            asked.tell(OrderAnswer::Undecided, out);
         }
         inner
-    }
-
-    pub(crate) fn tell(asked: Asked, answer: OrderAnswer, out: &mut Effects<L, S>) {
-        out.push(match asked {
-            Asked::Here(ticket) => Effect::Report(answer.report(ticket)),
-            Asked::There(to, number) => {
-                let parcel = ReplicaMessage::Ordered { number, answer };
-                Effect::Send { to, parcel }
-            }
-        });
     }
 
     pub(crate) fn on_report(&mut self, mut report: Report, out: &mut Effects<L, S>) {
@@ -229,7 +209,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 Some(Asked::Here(asked)) => *ticket = asked,
                 Some(asked) => {
                     if let Some(answer) = OrderAnswer::of(&report) {
-                        Self::tell(asked, answer, out);
+                        asked.tell(answer, out);
                     }
                     return;
                 }

@@ -4,9 +4,13 @@ use alloc::collections::VecDeque;
 
 use quorate_core::parts::{MemberMap, list_limit};
 use quorate_core::{
-    Change, Epoch, Instant, Life, NodeId, Position, Rejection, Report, Serial, Ticket,
+    Change, Epoch, Instant, Life, NodeId, Position, Rejection, ReplicatedLog, Report, Serial,
+    StateMachine, Ticket,
 };
 use serde::{Deserialize, Serialize};
+
+use crate::ReplicaMessage;
+use crate::event::{Effect, Effects};
 
 /// Order that a follower forwards to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,6 +106,22 @@ pub(super) struct Sent {
     pub(super) until: Instant,
 }
 
+impl Asked {
+    pub(crate) fn tell<L: ReplicatedLog, S: StateMachine>(
+        self,
+        answer: OrderAnswer,
+        out: &mut Effects<L, S>,
+    ) {
+        out.push(match self {
+            Self::Here(ticket) => Effect::Report(answer.report(ticket)),
+            Self::There(to, number) => {
+                let parcel = ReplicaMessage::Ordered { number, answer };
+                Effect::Send { to, parcel }
+            }
+        });
+    }
+}
+
 impl Orders {
     pub(super) const MAX: usize = 16;
 
@@ -143,5 +163,19 @@ impl Orders {
     /// Returns the earliest deadline of a forwarded order.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.sent.front().map(|sent| sent.until)
+    }
+
+    /// Ends orders that the leader has not answered in time.
+    pub(crate) fn give_up_overdue<L: ReplicatedLog, S: StateMachine>(
+        &mut self,
+        now: Instant,
+        out: &mut Effects<L, S>,
+    ) {
+        let sent = &mut self.sent;
+        while sent.front().is_some_and(|sent| sent.until <= now)
+            && let Some(Sent { ticket, .. }) = sent.pop_front()
+        {
+            out.push(Effect::Report(Report::Undecided { ticket }));
+        }
     }
 }

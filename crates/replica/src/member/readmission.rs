@@ -75,17 +75,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         by.filter(|_| promised)
     }
 
-    /// Adds the start number and the participation of this member.
-    pub(crate) fn describe_return(&self, info: &mut SenderInfo) {
-        info.life = Some(self.config.life);
-        info.returning = match self.returning.participation {
-            Participation::Full => false,
-            // Other returning members must count this one until there is a leader.
-            Participation::LastResort => self.leading.status.leader.is_none(),
-            Participation::Excluded | Participation::Unproven => true,
-        };
-    }
-
     /// Processes the facts that `from` sends about itself and this member. Returns `false` if the message must be ignored.
     pub(crate) fn on_sender(
         &mut self,

@@ -4,10 +4,14 @@ use alloc::collections::BTreeSet;
 use core::time::Duration;
 
 use quorate_core::parts::{MemberMap, earlier};
-use quorate_core::{Instant, Life, Mark, NodeId, Participation, Position, Retention, SenderInfo};
+use quorate_core::{
+    Instant, Life, Mark, NodeId, Participation, Position, ReplicatedLog, Retention, SenderInfo,
+    SnapshotMeta,
+};
 
 use super::lost_entries::TakingBack;
 use super::salvage::Salvage;
+use crate::view::LogView;
 
 /// Returning members, including this one.
 #[derive(Debug)]
@@ -36,7 +40,7 @@ pub(crate) struct Returning {
     /// Entries of the damaged journal. Others may need them until there is a leader.
     pub(super) salvage: Salvage,
     /// `true` if the member takes part because of that, not because a quorum has readmitted it.
-    pub(super) has_taken_back: bool,
+    pub(crate) has_taken_back: bool,
     /// Last record of this run.
     pub(crate) written: Mark,
     /// Last durable record of this run.
@@ -111,5 +115,23 @@ impl Returning {
             self.others.remove(&from);
         }
         true
+    }
+
+    /// Asks only for the entries behind a snapshot that was installed.
+    pub(crate) fn skip_entries(&mut self, snapshot: SnapshotMeta) {
+        if let Some(one) = &mut self.taking_back {
+            one.begin_at((snapshot.position, snapshot.epoch));
+        }
+    }
+
+    /// Adds the start number and the participation of this member.
+    pub(crate) fn describe<L: ReplicatedLog>(&self, view: &LogView<'_, L>, info: &mut SenderInfo) {
+        info.life = Some(view.config.life);
+        info.returning = match self.participation {
+            Participation::Full => false,
+            // Other returning members must count this one until there is a leader.
+            Participation::LastResort => view.status().leader.is_none(),
+            Participation::Excluded | Participation::Unproven => true,
+        };
     }
 }

@@ -52,11 +52,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
     }
 
-    /// Returns `true` if this repaired member holds everything that it had confirmed before the damage.
-    pub const fn has_taken_back(&self) -> bool {
-        self.returning.has_taken_back
-    }
-
     /// Takes back the promises, unless that is done.
     pub(crate) fn take_back_promises(&mut self, now: Instant, out: &mut Effects<L, S>) {
         let due = self.returning.taking_back.as_mut();
@@ -199,13 +194,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.take_back_log(now, promises, out);
         self.log.expect_snapshot(snapshot, configured);
         self.begin_fetch(Fetch::new(snapshot, from), out);
-    }
-
-    /// Asks only for the entries behind a snapshot that was installed.
-    pub(crate) fn skip_entries(&mut self, snapshot: SnapshotMeta) {
-        if let Some(one) = &mut self.returning.taking_back {
-            one.begin_at((snapshot.position, snapshot.epoch));
-        }
     }
 
     fn take_back_entries(&mut self, now: Instant, out: &mut Effects<L, S>) {

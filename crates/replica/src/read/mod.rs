@@ -35,18 +35,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.reads.catches_up = true;
     }
 
-    /// Returns `true` once this member has applied a read index that a leader has confirmed since its start.
-    pub const fn has_caught_up(&self) -> bool {
-        self.reads.is_restored()
-    }
-
-    /// Returns `true` while this member has a read index with which it can catch up, and has yet to
-    /// apply it.
-    #[doc(hidden)]
-    pub fn has_read_index(&self) -> bool {
-        self.reads.has_read_index()
-    }
-
     /// Accepts a client's read. The result is one [`Effect::Read`] or [`Effect::Fail`] with `ticket`.
     ///
     /// Reads that need no message are answered at once. Others are sent with the next [`Self::flush`].
@@ -225,7 +213,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return self.answer(now, (asker, false), Ok(status.committed), out);
         }
         if question.lease {
-            self.keep_lease(now);
+            self.rest.keep_lease(now);
         }
         if let Some(at) = question.lease.then(|| self.log.lease(now)).flatten() {
             return self.answer(now, (asker, true), Ok(at), out);

@@ -48,7 +48,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             out.push(facts_for(leader));
         }
         if word.is_silent {
-            return self.need_in_silence(now, has_work || awaits_commit, word.heard);
+            return self.rest.need_in_silence(
+                self.config.id,
+                now,
+                has_work || awaits_commit,
+                word.heard,
+            );
         }
         vouched.ask_at = Some(due.max(vouched.sent_at + patience));
         // The leader may hold the commit back for longer than an election timeout.

@@ -24,7 +24,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             let silent = words.filter(|word| word.is_silent).map(|word| word.heard);
             let heard = silent.max().filter(|_| !self.rest.vouched.owes_message);
             heard.map_or(Need::Tick, |heard| {
-                self.need_in_silence(now, has_work, heard)
+                self.rest
+                    .need_in_silence(self.config.id, now, has_work, heard)
             })
         } else if self.rest.vouched.owes_message {
             Need::Tick

@@ -69,6 +69,19 @@ impl<M> Rest<M> {
         self.after
             .is_some_and(|quiet| now.since(self.active_at) >= quiet)
     }
+
+    /// Returns the peers of the log, without the signs of life that a rest has only assumed.
+    pub(crate) fn peers_as_heard(&self, log: &impl ReplicatedLog) -> Vec<PeerStatus> {
+        let mut peers = log.peers();
+        for peer in &mut peers {
+            if let Some((assumed, arrived)) = self.assumed.get(&peer.id)
+                && peer.heard <= *assumed
+            {
+                peer.heard = peer.heard.min(*arrived);
+            }
+        }
+        peers
+    }
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
@@ -81,19 +94,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Returns `true` while this member leaves out ticks, because the log is quiet.
     pub const fn is_resting(&self) -> bool {
         self.rest.vouched.until.is_some() || self.rest.timed.until.is_some()
-    }
-
-    /// Returns the peers of the log, without the signs of life that a rest has only assumed.
-    pub(crate) fn peers_as_heard(&self) -> Vec<PeerStatus> {
-        let mut peers = self.log.peers();
-        for peer in &mut peers {
-            if let Some((assumed, arrived)) = self.rest.assumed.get(&peer.id)
-                && peer.heard <= *assumed
-            {
-                peer.heard = peer.heard.min(*arrived);
-            }
-        }
-        peers
     }
 
     /// Returns the time of the next tick of the log.

@@ -191,7 +191,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Returns `true` if each peer that answers has all entries, and has confirmed the rest since the last one.
     fn all_rest(&self, now: Instant) -> bool {
-        let peers = self.peers_as_heard();
+        let peers = self.rest.peers_as_heard(&self.log);
         let mut answering = peers
             .iter()
             .filter(|peer| peer.heard > Instant::ZERO && now.since(peer.heard) < SILENCE);

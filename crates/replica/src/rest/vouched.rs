@@ -17,11 +17,12 @@ use core::time::Duration;
 use quorate_core::parts::{MemberMap, mix};
 use quorate_core::{
     Epoch, Input, Instant, Life, NodeId, Participation, Position, Relation, ReplicatedLog,
-    SenderInfo, Serial, StateMachine,
+    SenderInfo, Serial, StateMachine, Status,
 };
 
-use super::SILENCE;
+use super::{Rest, SILENCE};
 use crate::event::{Effect, Effects};
+use crate::view::LogView;
 use crate::{Replica, ReplicaMessage};
 
 /// Time without messages after which a leader sends a heartbeat.
@@ -137,6 +138,92 @@ pub(super) enum Need {
     Tick,
 }
 
+impl<M> Rest<M> {
+    /// Returns `true` if the driver tells of hosts.
+    pub(crate) const fn relies_on_hosts(&self) -> bool {
+        self.vouched.has_host
+    }
+
+    /// Returns the word for a message to `to`.
+    pub(crate) fn relation_to<L: ReplicatedLog>(
+        &self,
+        view: &LogView<'_, L>,
+        to: NodeId,
+    ) -> Option<Relation> {
+        let vouched = &self.vouched;
+        vouched.interval?;
+        if !vouched.has_host {
+            Some(Relation::Neither)
+        } else if view.leads() {
+            vouched.is_in_force.then_some(Relation::Leads)
+        } else if vouched.is_in_force && view.status().leader == Some(to) {
+            Some(Relation::Follows)
+        } else {
+            Some(Relation::Neither)
+        }
+    }
+
+    /// Keeps the heartbeats going that renew a lease, because a read has asked for it.
+    pub(crate) fn keep_lease(&mut self, now: Instant) {
+        if self.vouched.has_leases {
+            self.vouched.awake_until = now + AWAKE;
+        }
+    }
+
+    /// Lets the others hear the facts of this member soon, although the log may rest.
+    pub(crate) const fn spread_facts(&mut self) {
+        if self.vouched.is_in_force {
+            self.vouched.owes_message = true;
+            self.vouched.ask_at = Some(Instant::ZERO);
+        }
+    }
+
+    /// Takes the word of this member back, because it ends.
+    pub(crate) fn take_leave<L: ReplicatedLog, S: StateMachine>(
+        &mut self,
+        out: &mut Effects<L, S>,
+    ) {
+        self.vouched.has_host = false;
+        self.vouched.tell_peers(out);
+    }
+
+    /// Returns the time at which this member has something to tell.
+    pub(crate) const fn vouching_deadline(&self) -> Option<Instant> {
+        self.vouched.ask_at
+    }
+
+    /// Tells the peers if this member has stepped down, or has left its leader.
+    fn follow_leadership<L: ReplicatedLog, S: StateMachine>(
+        &mut self,
+        status: &Status,
+        out: &mut Effects<L, S>,
+    ) {
+        let led = (status.epoch, status.leader);
+        if core::mem::replace(&mut self.vouched.led, led) != led {
+            self.vouched.awake_until = Instant::ZERO;
+            if self.vouched.is_in_force {
+                self.vouched.tell_peers(out);
+            }
+        }
+    }
+
+    /// Returns the need of a log whose leader or quorum has been silent since it was `heard`.
+    pub(super) fn need_in_silence(
+        &self,
+        own: NodeId,
+        now: Instant,
+        has_work: bool,
+        heard: Instant,
+    ) -> Need {
+        if has_work || !self.is_idle(now) {
+            return Need::Tick;
+        }
+        // The logs of a host differ in the time of their last use.
+        let place = mix(own.get(), self.active_at.as_nanos()) % SPREAD_MILLIS;
+        Need::Rest(heard + GRACE + Duration::from_millis(place))
+    }
+}
+
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Lets hosts vouch for the members of a log that [may rest](Self::rest_after).
     ///
@@ -145,10 +232,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     #[doc(hidden)]
     pub const fn rely_on_hosts(&mut self) {
         self.rest.vouched.has_host = self.rest.after.is_some();
-    }
-
-    pub(crate) const fn relies_on_hosts(&self) -> bool {
-        self.rest.vouched.has_host
     }
 
     /// Returns the interval at which the receiver of these facts has to hear this host from now on.
@@ -254,21 +337,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
     }
 
-    /// Returns the word for a message to `to`.
-    pub(crate) fn relation_to(&self, to: NodeId) -> Option<Relation> {
-        let vouched = &self.rest.vouched;
-        vouched.interval?;
-        if !vouched.has_host {
-            Some(Relation::Neither)
-        } else if self.leads() {
-            vouched.is_in_force.then_some(Relation::Leads)
-        } else if vouched.is_in_force && self.leading.status.leader == Some(to) {
-            Some(Relation::Follows)
-        } else {
-            Some(Relation::Neither)
-        }
-    }
-
     /// Notes the word that comes with a message.
     pub(crate) fn on_relation(
         &mut self,
@@ -312,32 +380,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
     }
 
-    /// Keeps the heartbeats going that renew a lease, because a read has asked for it.
-    pub(crate) fn keep_lease(&mut self, now: Instant) {
-        if self.rest.vouched.has_leases {
-            self.rest.vouched.awake_until = now + AWAKE;
-        }
-    }
-
-    /// Lets the others hear the facts of this member soon, although the log may rest.
-    pub(crate) const fn spread_facts(&mut self) {
-        if self.rest.vouched.is_in_force {
-            self.rest.vouched.owes_message = true;
-            self.rest.vouched.ask_at = Some(Instant::ZERO);
-        }
-    }
-
-    /// Takes the word of this member back, because it ends.
-    pub(crate) fn take_leave(&mut self, out: &mut Effects<L, S>) {
-        self.rest.vouched.has_host = false;
-        self.rest.vouched.tell_peers(out);
-    }
-
-    /// Returns the time at which this member has something to tell.
-    pub(crate) const fn vouching_deadline(&self) -> Option<Instant> {
-        self.rest.vouched.ask_at
-    }
-
     /// Decides whether the log rests.
     #[inline]
     pub(crate) fn follow_hosts(&mut self, now: Instant, out: &mut Effects<L, S>) {
@@ -350,7 +392,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let Some(interval) = self.log.heartbeat_interval() else {
             return;
         };
-        self.follow_leadership(out);
+        self.rest.follow_leadership(&self.leading.status, out);
         if self.expects_no_write() {
             let committed = self.leading.status.committed;
             self.notices.release_short(|to, message| {
@@ -415,17 +457,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
     }
 
-    /// Tells the peers if this member has stepped down, or has left its leader.
-    fn follow_leadership(&mut self, out: &mut Effects<L, S>) {
-        let led = (self.leading.status.epoch, self.leading.status.leader);
-        if core::mem::replace(&mut self.rest.vouched.led, led) != led {
-            self.rest.vouched.awake_until = Instant::ZERO;
-            if self.rest.vouched.is_in_force {
-                self.rest.vouched.tell_peers(out);
-            }
-        }
-    }
-
     /// Returns `true` unless this member is in trouble.
     fn is_fit(&self) -> bool {
         self.leading.room
@@ -437,16 +468,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             && !self.is_catching_up()
             && !self.is_between_generations()
             && self.failed_command().is_none()
-    }
-
-    /// Returns the need of a log whose leader or quorum has been silent since it was `heard`.
-    pub(super) fn need_in_silence(&self, now: Instant, has_work: bool, heard: Instant) -> Need {
-        if has_work || !self.rest.is_idle(now) {
-            return Need::Tick;
-        }
-        // The logs of a host differ in the time of their last use.
-        let place = mix(self.config.id.get(), self.rest.active_at.as_nanos()) % SPREAD_MILLIS;
-        Need::Rest(heard + GRACE + Duration::from_millis(place))
     }
 }
 

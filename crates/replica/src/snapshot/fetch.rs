@@ -19,19 +19,62 @@ use quorate_core::{
 
 use super::fetch_progress::{Fetch, Part, Piece, Question as Next, Seeking, SnapshotFetch};
 use super::missing::{is_question, question};
+use super::schedule::Snapshots;
 use crate::event::{Effect, Effects};
+use crate::view::LogView;
 use crate::{Replica, ReplicaMessage};
 
 /// Snapshot of a member, and the log index of the last configuration in it.
 pub(crate) type Held = (SnapshotMeta, Position);
 
-impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
+impl Snapshots {
     /// Returns the progress of the snapshot that this member fetches, if there is one.
-    pub fn snapshot_fetch(&self) -> Option<SnapshotFetch> {
-        let attempt = self.snapshots.rounds.attempt();
-        Some(self.snapshots.fetch.as_ref()?.progress(attempt))
+    #[inline]
+    pub(crate) fn fetch_progress(&self) -> Option<SnapshotFetch> {
+        Some(self.fetch.as_ref()?.progress(self.rounds.attempt()))
     }
 
+    /// Handles a snapshot that could not be stored.
+    pub(crate) fn on_fetch_failed(&mut self, snapshot: SnapshotMeta) {
+        if self.fetch_of(snapshot).is_some() {
+            self.rounds.has_failed = true;
+            self.give_up();
+        }
+    }
+
+    /// Handles the answer that `from` does not have the snapshot. Another member that has fetched it may have it.
+    fn on_lack<L: ReplicatedLog>(
+        &mut self,
+        view: &LogView<'_, L>,
+        from: NodeId,
+        snapshot: SnapshotMeta,
+    ) {
+        if self
+            .fetch_of(snapshot)
+            .is_some_and(|fetch| fetch.on_lack(from))
+            && !self.turn_fetch(view)
+        {
+            self.give_up();
+        }
+    }
+
+    /// Continues the fetch with another member. Returns `false` if there is none left.
+    fn turn_fetch<L: ReplicatedLog>(&mut self, view: &LogView<'_, L>) -> bool {
+        let own = view.id();
+        let members = view.configuration().members().iter();
+        let members = members.map(|member| member.id).filter(|id| *id != own);
+        let fetch = self.fetch.as_mut();
+        fetch.is_some_and(|fetch| fetch.is_whole() && fetch.turn(&members))
+    }
+
+    pub(crate) fn fetch_of(&mut self, snapshot: SnapshotMeta) -> Option<&mut Fetch> {
+        let is_decided = |fetch: &Fetch| !matches!(fetch.part, Part::Undecided { .. });
+        let fetch = self.fetch.as_mut();
+        fetch.filter(|fetch| fetch.snapshot() == snapshot && is_decided(fetch))
+    }
+}
+
+impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Handles the log's request for a snapshot, which the leader has offered or another member holds.
     ///
     /// A fetch of the same snapshot continues.
@@ -177,14 +220,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
     }
 
-    /// Handles a snapshot that could not be stored.
-    pub(crate) fn on_fetch_failed(&mut self, snapshot: SnapshotMeta) {
-        if self.fetch_of(snapshot).is_some() {
-            self.snapshots.rounds.has_failed = true;
-            self.snapshots.give_up();
-        }
-    }
-
     /// Returns `true` while this member fetches a snapshot, or builds its state from one.
     pub(crate) const fn is_catching_up(&self) -> bool {
         let snapshots = &self.snapshots;
@@ -247,7 +282,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return self.on_missing_entries(now, from, snapshot, data.as_ref(), out);
         }
         let Some(data) = data else {
-            return self.on_lack(from, snapshot);
+            let view = LogView::new(&self.config, &self.log, &self.leading);
+            return self.snapshots.on_lack(&view, from, snapshot);
         };
         if snapshot == crate::seal::OFFER {
             return self.on_generation_offer(from, &data, out);
@@ -259,7 +295,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return self.on_entries(now, from, (snapshot, &data), out);
         }
         let patience = self.config.retry_interval;
-        let Some(fetch) = self.fetch_of(snapshot) else {
+        let Some(fetch) = self.snapshots.fetch_of(snapshot) else {
             return;
         };
         fetch.on_piece(offset, data.body());
@@ -273,26 +309,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             });
         }
         self.snapshots.rounds.received += received;
-    }
-
-    /// Handles the answer that `from` does not have the snapshot. Another member that has fetched it may have it.
-    fn on_lack(&mut self, from: NodeId, snapshot: SnapshotMeta) {
-        if self
-            .fetch_of(snapshot)
-            .is_some_and(|fetch| fetch.on_lack(from))
-            && !self.turn_fetch()
-        {
-            self.snapshots.give_up();
-        }
-    }
-
-    /// Continues the fetch with another member. Returns `false` if there is none left.
-    fn turn_fetch(&mut self) -> bool {
-        let own = self.config.id;
-        let members = self.log.configuration().members().iter();
-        let members = members.map(|member| member.id).filter(|id| *id != own);
-        let fetch = self.snapshots.fetch.as_mut();
-        fetch.is_some_and(|fetch| fetch.is_whole() && fetch.turn(&members))
     }
 
     /// Requests the next chunks.
@@ -323,16 +339,13 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                     out.push(Effect::Send { to: from, parcel });
                 }
                 // If there is no other member, the same one is asked again.
-                Next::Turn => _ = self.turn_fetch(),
+                Next::Turn => {
+                    let view = LogView::new(&self.config, &self.log, &self.leading);
+                    self.snapshots.turn_fetch(&view);
+                }
                 Next::Later => return,
                 Next::GiveUp => self.snapshots.give_up(),
             }
         }
-    }
-
-    pub(crate) fn fetch_of(&mut self, snapshot: SnapshotMeta) -> Option<&mut Fetch> {
-        let is_decided = |fetch: &Fetch| !matches!(fetch.part, Part::Undecided { .. });
-        let fetch = self.snapshots.fetch.as_mut();
-        fetch.filter(|fetch| fetch.snapshot() == snapshot && is_decided(fetch))
     }
 }

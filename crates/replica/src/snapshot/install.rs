@@ -28,6 +28,17 @@ impl Installing {
     pub(crate) const fn is_replaying(&self) -> bool {
         self.replay.is_some()
     }
+
+    /// Returns `true` while the machine has freed its state for a snapshot.
+    pub(crate) const fn is_released(&self) -> bool {
+        self.is_released
+    }
+
+    /// Returns the weight of the entries from disk that wait to be applied.
+    pub(crate) fn replay_bytes(&self) -> u64 {
+        let replay = self.replay.as_ref();
+        replay.map_or(0, |replay| replay.read.bytes)
+    }
 }
 
 /// Entries on disk that lead from the state to the installed snapshot.
@@ -57,7 +68,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.panics.initial = None;
         self.comparison.on_install();
         self.returning.on_install(self.config.retry_interval);
-        self.skip_entries(snapshot);
+        self.returning.skip_entries(snapshot);
         self.snapshots.on_installed(snapshot);
         self.condition.on_install(snapshot);
         if !may_extend {
@@ -83,12 +94,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.installing.is_released = self.state.machine.release_state();
         }
         out.push(Effect::Load { snapshot });
-    }
-
-    /// Returns `true` while the machine has [freed its state](StateMachine::release_state) for a
-    /// snapshot. Neither it nor [`Self::digest`] then belongs to [`Self::applied`].
-    pub const fn is_released(&self) -> bool {
-        self.installing.is_released
     }
 
     /// Asks for the next page while the present one is applied. No more than two are in memory.
@@ -157,12 +162,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.read_entries();
         }
         false
-    }
-
-    /// Returns the weight of the entries from disk that wait to be applied.
-    pub(crate) fn replay_bytes(&self) -> u64 {
-        let replay = self.installing.replay.as_ref();
-        replay.map_or(0, |replay| replay.read.bytes)
     }
 
     /// Records that the driver has dropped the snapshot of the own state that it was writing, if

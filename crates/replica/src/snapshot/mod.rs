@@ -97,12 +97,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         Some((applied, epoch, stream))
     }
 
-    /// Returns the [id](Restored::with_origin) of the state from which the log began.
-    #[doc(hidden)]
-    pub const fn restored_from(&self) -> Option<u64> {
-        self.state.bookkeeping.restored_from
-    }
-
     /// Ends the replica and returns its state.
     pub fn into_state(self) -> Restored<S> {
         Restored {
@@ -230,7 +224,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         (upto, snapshot): (Position, SnapshotMeta),
         out: &mut Effects<L, S>,
     ) {
-        if self.is_rebuilding() {
+        if self.condition.is_rebuilding() {
             // The log must reach back to the snapshot from which the state is rebuilt. `relieve` compacts it later.
             return;
         }

@@ -129,7 +129,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             && let Some(refusal) = self.disk_space(clock.now).refusal()
             && is_command
             && (self
-                .reserve
+                .disks
+                .journal
                 .room_for_new_commands()
                 .is_some_and(|room| room <= command.len() as u64)
                 || self.state.machine.adds_data(&command))
@@ -212,7 +213,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             || self.is_between_generations()
         {
             Some(Rejection::NotLeader { leader, epoch })
-        } else if self.lacks_space_for(clock.now, batch) {
+        } else if self
+            .disks
+            .lacks_space_for(&self.view(), &self.state.machine, clock.now, batch)
+        {
             Some(Rejection::NoRoom)
         } else if is_own {
             self.propose(clock, batch.clone(), out)
@@ -284,7 +288,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         } else {
             self.crowd.awaits_first_answer |= is_first && self.leads_near_voters();
             self.disks.on_proposed(weight);
-            self.reserve.on_taken(weight);
+            self.disks.journal.on_taken(weight);
             self.throttle.on_proposed(now, weight);
         }
         rejected

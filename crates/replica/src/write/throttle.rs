@@ -87,28 +87,29 @@ impl Throttle {
         let limit = self.limit.filter(|limit| limit.paid_until > limit.now)?;
         Some(limit.paid_until.min(limit.look_at))
     }
+
+    /// Returns the member for which this leader slows the writes down, so that it can catch up.
+    #[inline]
+    pub(crate) fn slows_writes_for(&self) -> Option<NodeId> {
+        self.limit.map(|limit| limit.receiver)
+    }
+
+    /// Returns an expected voter whose gap does not shrink, although the log has all its voters.
+    #[inline]
+    pub(crate) fn outpaced(&self) -> Option<NodeId> {
+        let mut rounds = self.rounds.iter();
+        let found = rounds.find(|(_, round)| round.is_expected && round.is_outpaced);
+        found.map(|(member, _)| *member)
+    }
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
-    /// Returns the member for which this leader slows the writes down, so that it can catch up.
-    pub fn slows_writes_for(&self) -> Option<NodeId> {
-        self.throttle.limit.map(|limit| limit.receiver)
-    }
-
     /// Says which members are going to vote. That holds for the fetches that are under way.
     #[doc(hidden)]
     pub fn expect_voters(&mut self, voters: &[NodeId]) {
         for (member, round) in self.throttle.rounds.iter_mut() {
             round.is_expected = voters.contains(member);
         }
-    }
-
-    /// Returns an expected voter whose gap does not shrink, although the log has all its voters.
-    #[doc(hidden)]
-    pub fn outpaced(&self) -> Option<NodeId> {
-        let mut rounds = self.throttle.rounds.iter();
-        let found = rounds.find(|(_, round)| round.is_expected && round.is_outpaced);
-        found.map(|(member, _)| *member)
     }
 
     /// Measures a member that fetches, and sets the limit if its gap does not shrink.

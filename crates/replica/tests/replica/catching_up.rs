@@ -73,7 +73,7 @@ fn offer(bench: &mut Bench, entry_bytes: Option<u64>) {
 }
 
 fn fetched_bytes(bench: &Bench) -> Option<u64> {
-    Some(bench.replica.snapshot_fetch()?.snapshot.bytes)
+    Some(bench.replica.describe().fetch?.snapshot.bytes)
 }
 
 /// Lets the log install a snapshot at index 4, and returns that.
@@ -152,10 +152,10 @@ fn a_state_is_released_before_the_load_and_gives_no_read_or_copy() {
     assert_eq!(seen, ["Read 8: local at 2"]);
 
     let upto = install(&mut bench);
-    assert!(!bench.replica.is_released());
+    assert!(!bench.replica.describe().is_released);
     (bench.replica).on_entries_read(Position(3), upto, None, &mut bench.out);
     assert_eq!(bench.seen(), ["Load 4"]);
-    assert!(bench.replica.is_released() && lines(&bench).is_empty());
+    assert!(bench.replica.describe().is_released && lines(&bench).is_empty());
     let seen = bench.read_at(1, ReadLevel::Local).seen();
     assert!(!seen.iter().any(|effect| effect.starts_with("Read")));
     assert!(bench.replica.copy().is_none());
@@ -177,7 +177,7 @@ fn a_member_that_catches_up_does_not_report_full_memory() {
         bench.replica.sender_info(bench.clock, NodeId(2), &message)
     };
     let mut bench = member();
-    bench.replica.set_memory_room(Some(0));
+    bench.replica.disks_mut().set_memory_room(Some(0));
     // It has a snapshot before it hears of another member, as after a start.
     let first = (
         ReplicaMessage::Log(Order::Doubt(false)),
@@ -189,9 +189,9 @@ fn a_member_that_catches_up_does_not_report_full_memory() {
     bench.seen();
     offer(&mut bench, None);
     assert_eq!(told(&bench).memory_room, None);
-    bench.replica.set_memory_room(Some(7));
+    bench.replica.disks_mut().set_memory_room(Some(7));
     assert_eq!(told(&bench).memory_room, Some(7));
-    bench.replica.set_memory_room(Some(0));
+    bench.replica.disks_mut().set_memory_room(Some(0));
     install(&mut bench);
     assert_eq!(told(&bench).memory_room, None);
 }

@@ -55,7 +55,7 @@ fn wrong(digest: StateDigest) -> StateDigest {
 fn a_state_that_differs_serves_again_once_it_agrees() {
     let (mut bench, own) = follower();
     bench.hear_digest(|info| info.agreed = Some(own));
-    assert_eq!(bench.replica.differs_since(), None);
+    assert_eq!(bench.replica.describe().differs_since, None);
 
     bench.pass(2000);
     let next = bench.digest().unwrap();
@@ -63,7 +63,7 @@ fn a_state_that_differs_serves_again_once_it_agrees() {
     bench.hear_digest(|info| info.agreed = Some(wrong(next)));
     // It is not compared again before the next digest.
     bench.order(Order::Doubt(true));
-    assert_eq!(bench.replica.differs_since(), Some(Position(3)));
+    assert_eq!(bench.replica.describe().differs_since, Some(Position(3)));
     assert_eq!(bench.replica.applied(), Position(4), "all is applied again");
     let refused = bench.seen();
     bench.submit(1, b"c").read_at(2, ReadLevel::Local);
@@ -76,7 +76,7 @@ fn a_state_that_differs_serves_again_once_it_agrees() {
     assert_eq!(right, None, "a state in doubt is not compared");
     let right = bench.order(Order::Doubt(false)).digest().unwrap();
     bench.hear_digest(|info| info.agreed = Some(right));
-    assert_eq!(bench.replica.differs_since(), None);
+    assert_eq!(bench.replica.describe().differs_since, None);
     assert!(bench.replica.halted().is_none());
 }
 
@@ -87,7 +87,7 @@ fn a_rebuilt_state_is_stored_for_a_full_log_before_it_is_compared_again() {
     bench
         .hear_digest(|info| info.agreed = Some(wrong(own)))
         .order(Order::Doubt(true));
-    assert!(bench.replica.differs_since().is_some());
+    assert!(bench.replica.describe().differs_since.is_some());
     bench.order(Order::Weigh(ByteBudget::DEFAULT.log));
     let taken = bench.out.pop();
     assert!(matches!(taken, Some(Effect::TakeSnapshot { .. })));
@@ -106,7 +106,7 @@ fn a_dispute_holds_snapshots_back_unless_the_disk_counts_as_full() {
         effects.any(|effect| matches!(effect, Effect::TakeSnapshot { .. }))
     };
     assert!(!takes_snapshot(&mut bench));
-    bench.replica.set_disk_full(true);
+    bench.replica.disks_mut().set_full(true);
     bench.replica.name_all_concerns();
     assert!(takes_snapshot(&mut bench));
 }
@@ -165,7 +165,11 @@ fn a_leader_tells_what_the_majority_has_and_who_cannot_agree() {
     }
     let (agreed, disputed) = told(&bench);
     assert_eq!((agreed, disputed.is_some()), (Some(own), true));
-    assert_eq!(bench.replica.differs_since(), None, "nobody is overruled");
+    assert_eq!(
+        bench.replica.describe().differs_since,
+        None,
+        "nobody is overruled"
+    );
 }
 
 #[test]

@@ -92,7 +92,7 @@ fn state_is_rebuilt_from_the_newest_snapshot_within_a_batch() {
         &mut bench,
         foreign(2, 2, &[b"c", b"d", b"panic", b"e"])
     ));
-    assert!(bench.replica.is_rebuilding());
+    assert!(bench.replica.describe().is_rebuilding);
     // The rebuilding needs the entries behind the snapshot that it loads.
     let (compacted, position) = (bench.replica.log().compacted(), Position(4));
     let later = SnapshotMeta {
@@ -109,7 +109,7 @@ fn state_is_rebuilt_from_the_newest_snapshot_within_a_batch() {
     let restored = Restored::read(snapshot, &mut chunks).unwrap();
     bench.replica.loaded(restored, &mut bench.out);
     bench.turn();
-    assert!(!bench.replica.is_rebuilding());
+    assert!(!bench.replica.describe().is_rebuilding);
     assert_eq!(lines(&bench), [b"a", b"b", b"c", b"d"]);
     assert_eq!(bench.replica.applied(), Position(4));
 
@@ -167,7 +167,7 @@ fn a_state_on_disk_is_not_rebuilt_after_a_panic() {
     let mut bench = crate::saves::on_disk();
     assert!(panicking(&mut bench, foreign(2, 0, &[b"a", b"panic"])));
     assert_eq!(bench.replica.halted().unwrap().position, Position(2));
-    assert!(!bench.replica.is_rebuilding());
+    assert!(!bench.replica.describe().is_rebuilding);
 }
 
 #[test]

@@ -115,5 +115,5 @@ fn entries_are_taken_back_behind_a_snapshot_that_both_members_have() {
     let log = bench.replica.log().taken_back.as_ref().unwrap();
     assert_eq!((log.after.0, log.runs.len()), (Position(1), 2));
     assert_eq!(log.runs[1], (epoch, later));
-    assert!(bench.after(1).replica.has_taken_back());
+    assert!(bench.after(1).replica.describe().has_taken_back);
 }

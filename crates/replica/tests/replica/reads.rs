@@ -380,7 +380,7 @@ fn a_member_that_has_caught_up_by_itself_serves_local_reads_without_a_leader() {
         leased: false,
         answer: Ok(Position(1)),
     };
-    assert!(!bench.receive(2, answer).replica.has_caught_up());
+    assert!(!bench.receive(2, answer).replica.describe().has_caught_up);
     bench.order(Order::Commit(foreign(2, 0, &[b"a"])));
     assert_eq!(bench.after(5_000).seen(), [""; 0]);
     let seen = bench

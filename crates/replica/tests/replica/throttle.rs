@@ -81,7 +81,10 @@ impl Leader {
     fn slowed() -> Self {
         let mut this = Self::of(&[1, 2, 3], &[]);
         this.fetching(40_000);
-        assert_eq!(this.bench.replica.slows_writes_for(), Some(RECEIVER));
+        assert_eq!(
+            this.bench.replica.describe().slows_writes_for,
+            Some(RECEIVER)
+        );
         this
     }
 }
@@ -113,12 +116,15 @@ fn a_new_copy_slows_writes_only_in_the_place_of_a_silent_voter() {
     let mut beside_healthy = Leader::of(&[1, 2], &[3]);
     assert_eq!([(); 2].map(|()| beside_healthy.fetching(40_000)), [100; 2]);
 
-    assert_eq!(beside_healthy.bench.replica.outpaced(), None);
+    assert_eq!(beside_healthy.bench.replica.describe().outpaced, None);
     beside_healthy.bench.replica.expect_voters(&[RECEIVER]);
     assert_eq!(beside_healthy.fetching(40_000), 100);
-    assert_eq!(beside_healthy.bench.replica.outpaced(), Some(RECEIVER));
+    assert_eq!(
+        beside_healthy.bench.replica.describe().outpaced,
+        Some(RECEIVER)
+    );
     beside_healthy.fetching(4_000_000);
-    assert_eq!(beside_healthy.bench.replica.outpaced(), None);
+    assert_eq!(beside_healthy.bench.replica.describe().outpaced, None);
 
     assert!(slows_beside_a_silent_voter(None, &[NodeId(4)]));
     assert!(slows_beside_a_silent_voter(Some(AutoPromotion::Vote), &[]));
@@ -153,8 +159,8 @@ fn slows_beside_a_silent_voter(promotion: Option<AutoPromotion>, expected: &[Nod
         replica.receive(*clock, NodeId(4), message, out);
         replica.expect_voters(expected);
     }
-    assert_eq!(replica.outpaced(), None);
-    replica.slows_writes_for() == Some(NodeId(4))
+    assert_eq!(replica.describe().outpaced, None);
+    replica.describe().slows_writes_for == Some(NodeId(4))
 }
 
 #[test]
@@ -175,7 +181,7 @@ fn writes_stay_slow_until_the_receiver_has_the_entries_of_the_log_too() {
     });
     assert!(commits < 30, "{commits}");
     leader.second(|this| this.hear(this.bench.replica.status().committed.get(), None));
-    assert_eq!(leader.bench.replica.slows_writes_for(), None);
+    assert_eq!(leader.bench.replica.describe().slows_writes_for, None);
 }
 
 #[test]
@@ -186,7 +192,7 @@ fn writes_are_not_slowed_for_a_receiver_that_makes_no_progress() {
         for _ in 0..2 {
             leader.second(|this| this.hear(0, fetched));
         }
-        assert_eq!(leader.bench.replica.slows_writes_for(), None);
+        assert_eq!(leader.bench.replica.describe().slows_writes_for, None);
     }
 }
 
