@@ -60,9 +60,9 @@ fn a_member_that_is_promoted_by_force_gives_up_its_fetch() {
     replica.promote(clock, Ticket(1), (None, true), &mut out);
     for _ in 0..100 {
         if replica.status().role == RoleKind::Leader {
-            return assert!(replica.snapshot_fetch().is_none());
+            return assert!(replica.describe().fetch.is_none());
         }
-        assert!(replica.snapshot_fetch().is_some());
+        assert!(replica.describe().fetch.is_some());
         let written = out.drain(..).rev().find_map(|effect| match effect {
             Effect::Persist { mark, .. } => Some(mark),
             _ => None,

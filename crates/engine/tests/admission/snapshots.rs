@@ -118,7 +118,7 @@ impl Running {
     fn progress(&self) -> (usize, bool) {
         (
             self.queue.offered,
-            self.engine.replica().snapshot_fetch().is_some(),
+            self.engine.replica().describe().fetch.is_some(),
         )
     }
 }

@@ -107,12 +107,13 @@ impl<S: StateMachine> Outputs<S> {
                 tell(answer, FeedPage::find(replica, &self.store, from));
             }
             // Dropping the request answers it as `Stopped`.
-            Request::Inspect { .. } | Request::Digest { .. } if replica.is_rebuilding() => {}
-            Request::Inspect { look } if replica.is_released() => {
+            Request::Inspect { .. } | Request::Digest { .. }
+                if replica.describe().is_rebuilding => {}
+            Request::Inspect { look } if replica.describe().is_released => {
                 look(replica.machine(), Position::ZERO);
             }
             Request::Inspect { look } => look(replica.machine(), replica.applied()),
-            Request::Digest { answer } if replica.is_released() => tell(answer, None),
+            Request::Digest { answer } if replica.describe().is_released => tell(answer, None),
             Request::Digest { answer } => {
                 let (applied, digest) = (replica.applied(), replica.digest());
                 tell(answer, Some(Digest { applied, digest }));
@@ -125,13 +126,16 @@ impl<S: StateMachine> Outputs<S> {
                 None => tell(outcome, Err(OrderError::Empty)),
                 Some(from) => self.io.orders.await_snapshot(from, outcome),
             },
-            Request::ReplicationLinks { answer } => tell(answer, replica.links()),
+            Request::ReplicationLinks { answer } => tell(answer, replica.log().links()),
             Request::Peers { answer } => {
                 tell(answer, PeerProgress::of_all(&replica.peers(), clock.now));
             }
-            Request::Agreed { answer } => tell(answer, replica.agreed_upto()),
+            Request::Agreed { answer } => tell(answer, replica.describe().agreed_upto),
             Request::Origin { answer } => {
-                tell(answer, (replica.applied(), replica.restored_from()));
+                tell(
+                    answer,
+                    (replica.applied(), replica.describe().restored_from),
+                );
             }
             Request::MemoryRoom { answer } => {
                 tell(answer, replica.memory_room(clock.now).collect());

@@ -341,6 +341,7 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
     fn state(&self) -> State {
         let (replica, protocol) = (self.engine.replica(), self.observer.protocol);
         let (open_commands, open_bytes, open_reads) = replica.open();
+        let facts = replica.describe();
         State {
             status: replica.status(),
             applied: replica.applied(),
@@ -355,16 +356,16 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
             deadline: replica.deadline(),
             ahead: protocol.ahead(replica.log().log()),
             anomalies: protocol.anomalies(replica.log().log()),
-            differs: replica.differs_since().is_some(),
-            is_disputed: replica.disputed_since().is_some(),
+            differs: facts.differs_since.is_some(),
+            is_disputed: facts.disputed_since.is_some(),
             is_resting: replica.is_resting(),
             is_vouched_for: replica.is_vouched_for(),
-            has_omitted_heartbeat: replica.has_omitted_heartbeat(),
-            has_caught_up: replica.has_caught_up(),
-            has_read_index: replica.has_read_index(),
+            has_omitted_heartbeat: facts.has_omitted_heartbeat,
+            has_caught_up: facts.has_caught_up,
+            has_read_index: facts.has_read_index,
             has_switched: replica.has_switched(),
-            has_taken_back: replica.has_taken_back(),
-            slows_writes: replica.slows_writes_for().is_some(),
+            has_taken_back: facts.has_taken_back,
+            slows_writes: facts.slows_writes_for.is_some(),
             has_waiting_entries: !self.inputs.entries.is_empty(),
             has_waiting_requests: !self.inputs.requests.is_empty(),
             sealing: replica.seal_status(),
@@ -570,7 +571,7 @@ impl<P: Protocol> Driver<Log<P>, AnyMachine> for Tap<'_, '_, '_, P> {
                 io.take_applied(replica.machine());
                 io.answering = Answering {
                     applied: replica.applied(),
-                    differs_since: replica.differs_since(),
+                    differs_since: replica.describe().differs_since,
                     is_rewritten: replica.machine().is_rewritten(),
                     has_leader: replica.status().leader.is_some(),
                     next_expiry: replica.machine().wakeup(),

@@ -262,7 +262,7 @@ fn the_last_write_is_compared_and_expires_in_time() {
             hosts
                 .all
                 .iter()
-                .all(|host| host.replica().agreed_upto() >= written)
+                .all(|host| host.replica().describe().agreed_upto >= written)
         );
         hosts.within(7900, |hosts| hosts[2].replica().machine().expiry.is_none());
     }
