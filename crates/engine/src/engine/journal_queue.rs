@@ -21,7 +21,7 @@ pub struct JournalStatus {
     pub durable: Mark,
     /// Payload bytes that were written and are not durable yet.
     pub bytes_under_way: u64,
-    /// `false` if the disk is full. Entries are then accepted only for a while: see `Node::disk_space`.
+    /// `false` if the disk is full. Entries are then accepted only for a while.
     pub has_room: bool,
 }
 

@@ -43,33 +43,6 @@ impl<S: StateMachine> Node<S> {
         }
     }
 
-    /// Former name of [`Node::set_replication_mode`].
-    ///
-    /// # Errors
-    /// As there.
-    #[deprecated(note = "renamed to `set_replication_mode`")]
-    pub fn direct(
-        &self,
-        peer: Option<NodeId>,
-        direction: ReplicationMode,
-    ) -> Result<(), RequestError> {
-        self.set_replication_mode(peer, direction)
-    }
-
-    /// Former name of [`Node::replication_links`].
-    ///
-    /// # Errors
-    /// As there.
-    ///
-    /// # Cancel safety
-    /// Safe to cancel: it changes nothing.
-    #[deprecated(note = "renamed to `replication_links`")]
-    pub fn flows(
-        &self,
-    ) -> impl Future<Output = Result<Vec<LinkStatus>, RequestError>> + Send + use<S> {
-        self.replication_links()
-    }
-
     /// Returns the progress of the other members. Empty unless this member leads.
     ///
     /// # Errors

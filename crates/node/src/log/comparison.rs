@@ -7,6 +7,21 @@ use tokio::sync::oneshot;
 use crate::log::node::Node;
 use crate::log::request::Request;
 
+/// Condition of this member's data. The members' states are compared as
+/// [`StateMachine::digest_version`] says.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StateComparison {
+    /// First log index at which this member's state differed from that of the majority. The member
+    /// repairs its state, and refuses clients meanwhile.
+    pub differs_since: Option<Position>,
+    /// Log index at which the members' states differ, if no majority agrees on one.
+    pub disputed_since: Option<Position>,
+    /// `true` while this member has no vote, because it lost confirmed data and does not hold
+    /// everything again.
+    pub returning: bool,
+}
+
 /// Counts and logs how a record has changed from these former values.
 #[cold]
 pub(super) fn note_changes(
@@ -35,6 +50,15 @@ pub(super) fn note_changes(
 }
 
 impl<S: StateMachine> Node<S> {
+    /// Returns the result of comparing this member's state with those of the others.
+    pub fn state_comparison(&self) -> StateComparison {
+        self.look(|copy| StateComparison {
+            differs_since: copy.differs_since,
+            disputed_since: copy.disputed_since,
+            returning: copy.is_returning,
+        })
+    }
+
     /// Asks the members to compare their states, with an entry that changes nothing. Returns the last log index at which the
     /// state of this member was that of a majority, or zero.
     ///

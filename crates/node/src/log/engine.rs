@@ -22,7 +22,7 @@ use crate::log::outputs::Outputs;
 use crate::log::parts::{LastReserve, LogParts};
 use crate::log::peer_inbox::{Inbox, PeerInboxReceiver, peer_inbox};
 use crate::log::request::Request;
-use crate::log::status::{Published, StatusPublisher};
+use crate::log::status::{NodeStatus, StatusPublisher};
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::{clock, lane_limits};
 
@@ -48,7 +48,7 @@ pub(crate) trait AnyEngine<S: StateMachine>: Send {
     /// Returns `true` if messages wait. Otherwise the task is woken when one arrives.
     fn poll_messages(&mut self, accepting: Accepting, context: &Context<'_>) -> bool;
 
-    fn first_status(&self, io: &LogIo) -> Published;
+    fn first_status(&self, io: &LogIo) -> NodeStatus;
 
     /// Calls [`Engine::stop`].
     fn stop(&mut self, keeps_machine: bool);
@@ -205,7 +205,7 @@ impl<L: ReplicatedLog + Send, S: StateMachine> TypedEngine<L, S> {
         io.after_turn(replica.snapshot());
     }
 
-    fn describe(&self, io: &LogIo, published: &mut Published) {
+    fn describe(&self, io: &LogIo, published: &mut NodeStatus) {
         io.describe(published);
         let copy = &mut published.copy;
         self.engine.describe(copy);
@@ -264,13 +264,12 @@ impl<L: ReplicatedLog + Send, S: StateMachine> AnyEngine<S> for TypedEngine<L, S
             || (accepting.entries && self.peers.poll_arrived(Lane::Bulk, context))
     }
 
-    fn first_status(&self, io: &LogIo) -> Published {
-        let mut first = Published {
-            copy: CopyStatus::new(self.engine.replica().status()),
-            configuration: Arc::clone(io.members.configuration()),
-        };
+    fn first_status(&self, io: &LogIo) -> NodeStatus {
+        let copy = CopyStatus::new(self.engine.replica().status());
+        let mut first = NodeStatus::new(copy, Arc::clone(io.members.configuration()));
         self.describe(io, &mut first);
-        first
+        // `describe` fills only the record, from which the public fields come.
+        NodeStatus::new(first.copy, first.configuration)
     }
 
     fn stop(&mut self, keeps_machine: bool) {

@@ -21,7 +21,7 @@ use crate::log::members::Members;
 use crate::log::orders::{OrderError, Orders};
 use crate::log::parts::{Addressing, Connections, Frames, LastReserve, RunIdentity, Writer};
 use crate::log::stages::Stages;
-use crate::log::status::Published;
+use crate::log::status::NodeStatus;
 use crate::runtime::clock::Clocks;
 use crate::runtime::headroom::FreeSpace;
 use crate::runtime::heartbeats::{Heartbeats, WORD};
@@ -356,7 +356,7 @@ impl LogIo {
 
     /// Brings the part of the record up to date that the engine does not know.
     #[inline]
-    pub(crate) fn describe(&self, published: &mut Published) {
+    pub(crate) fn describe(&self, published: &mut NodeStatus) {
         let configuration = self.members.configuration();
         if !Arc::ptr_eq(&published.configuration, configuration) {
             published.configuration = Arc::clone(configuration);

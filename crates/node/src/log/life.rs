@@ -69,7 +69,7 @@ pub(crate) async fn open<S: StateMachine>(
         memory: log.parts.share(),
         status: publisher.status.subscribe(),
         leadership: publisher.leadership.subscribe(),
-        watchers: Arc::downgrade(&publisher.watchers),
+        applied: publisher.applied.subscribe(),
         burst_bytes: Arc::clone(&publisher.burst_bytes),
         turns: publisher.turns.clone(),
         memory_room: publisher.memory_room.clone(),

@@ -7,8 +7,7 @@
 pub(crate) mod admin;
 pub(crate) mod admission;
 pub(crate) mod backup;
-mod comparison;
-pub(crate) mod compat;
+pub(crate) mod comparison;
 pub(crate) mod contacts;
 pub(crate) mod engine;
 mod feed;

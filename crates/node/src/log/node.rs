@@ -19,13 +19,12 @@ use tokio::time::timeout;
 use crate::error::{LogFailure, StopReason};
 use crate::log::admission::Verifier;
 use crate::log::backup::Backup;
-use crate::log::compat::StatusWatchers;
 use crate::log::halted::HaltedAt;
 use crate::log::parts::Connections;
 use crate::log::request::{Applied, Digest, Request, WriteKind};
 use crate::log::retries::NO_ANSWER;
 use crate::log::session::{Session, SessionConfig};
-use crate::log::status::{Leadership, Published};
+use crate::log::status::{Leadership, NodeStatus};
 use crate::runtime::file_check::LastCheck;
 use crate::runtime::heartbeats::Applying;
 use crate::runtime::links::Links;
@@ -52,8 +51,8 @@ pub struct Handle<S: StateMachine> {
     pub(crate) run: watch::Receiver<Arc<Run>>,
     /// `None` if the log has its own budget.
     pub(crate) memory: Option<Arc<Share>>,
-    pub(crate) status: watch::Receiver<Published>,
-    pub(crate) watchers: std::sync::Weak<StatusWatchers>,
+    pub(crate) status: watch::Receiver<NodeStatus>,
+    pub(crate) applied: watch::Receiver<()>,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) memory_room: crate::log::memory_room::MemoryRoom,
     pub(crate) ended: watch::Receiver<Option<(StopReason, LogFailure)>>,

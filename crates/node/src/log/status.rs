@@ -8,7 +8,6 @@ use quorate_engine::CopyStatus;
 use tokio::sync::watch;
 
 use crate::log::comparison;
-use crate::log::compat::StatusWatchers;
 use crate::log::memory_room::MemoryRoom;
 use crate::log::node::Node;
 use crate::log::turns::Turns;
@@ -35,15 +34,46 @@ impl Leadership {
     }
 }
 
-/// State of a member after the last iteration of its event loop.
-#[derive(Debug)]
-pub(crate) struct Published {
-    /// It lacks what [`Node::copy_status`] adds.
+/// Status of a member after the last iteration of its event loop.
+#[derive(Clone, Debug)]
+pub struct NodeStatus {
+    /// Id of this member.
+    pub id: NodeId,
+    /// Status of the log.
+    pub log: Status,
+    /// Configuration in force. Its log index is [`Status::configured`].
+    ///
+    /// The leader knows the progress of each member: see [`Node::peers`].
+    pub configuration: Arc<Configuration>,
+    /// Last log index applied to the state.
+    pub applied: Position,
+    /// The record that the event loop fills. It lacks what [`Node::copy_status`] adds.
     pub(crate) copy: CopyStatus,
-    pub(crate) configuration: Arc<Configuration>,
+}
+
+impl NodeStatus {
+    pub(crate) const fn new(copy: CopyStatus, configuration: Arc<Configuration>) -> Self {
+        Self {
+            id: copy.id,
+            log: copy.log,
+            configuration,
+            applied: copy.applied,
+            copy,
+        }
+    }
 }
 
 impl<S: StateMachine> Node<S> {
+    /// Returns a channel with the member's status.
+    ///
+    /// A receiver wakes when a field of the status changes. The last value remains after the member
+    /// has ended. Do not keep a borrow of the value, because the event loop waits for it.
+    pub fn status(&self) -> watch::Receiver<NodeStatus> {
+        let mut status = self.handle.status.clone();
+        status.mark_changed();
+        status
+    }
+
     /// Returns how many bytes of commands can be proposed at once without a rejection, as far as
     /// this member can tell. Each command counts for 128 bytes beside its own.
     #[doc(hidden)]
@@ -92,18 +122,25 @@ impl<S: StateMachine> Node<S> {
     /// Waits for an applied log index that `is_awaited`. Returns `None` if the member ends before.
     #[doc(hidden)]
     pub async fn await_applied(&self, is_awaited: impl Fn(Position) -> bool) -> Option<Position> {
-        let mut status = self.handle.status.clone();
-        let found = status.wait_for(|now| is_awaited(now.copy.applied)).await;
-        Some(found.ok()?.copy.applied)
+        // Subscribe before the first look, so that the publisher cannot miss this waiter.
+        let mut changes = self.handle.applied.clone();
+        loop {
+            changes.mark_unchanged();
+            let applied = self.look(|copy| copy.applied);
+            if is_awaited(applied) {
+                return Some(applied);
+            }
+            changes.changed().await.ok()?;
+        }
     }
 }
 
 /// Publishes record and leadership to the handles of a log. It passes from one run to the next.
 #[derive(Debug)]
 pub(crate) struct StatusPublisher {
-    /// Only another applied log index wakes its receivers.
-    pub(crate) status: watch::Sender<Published>,
-    pub(crate) watchers: Arc<StatusWatchers>,
+    pub(crate) status: watch::Sender<NodeStatus>,
+    /// Wakes [`Node::await_applied`], which would gain nothing from other changes of the status.
+    pub(crate) applied: watch::Sender<()>,
     pub(crate) leadership: watch::Sender<Leadership>,
     /// Version of commands in use. Each command reads it, and should take no lock for that.
     pub(crate) version: Arc<AtomicU16>,
@@ -115,9 +152,9 @@ pub(crate) struct StatusPublisher {
 }
 
 impl StatusPublisher {
-    pub(crate) fn new(first: Published) -> Self {
+    pub(crate) fn new(first: NodeStatus) -> Self {
         Self {
-            watchers: Arc::new(StatusWatchers::new(&first)),
+            applied: watch::Sender::new(()),
             leadership: watch::Sender::new(Leadership::of(&first.copy.log)),
             status: watch::Sender::new(first),
             version: Arc::default(),
@@ -129,7 +166,7 @@ impl StatusPublisher {
 
     /// Returns `true` while somebody waits for the next applied log index. The handle's own receiver never does.
     pub(crate) fn is_watched(&self) -> bool {
-        self.status.receiver_count() > 1
+        self.applied.receiver_count() > 1
     }
 
     pub(crate) fn publish_burst(&self, bytes: u64) {
@@ -137,19 +174,20 @@ impl StatusPublisher {
     }
 
     /// Lets `update` change the record in place, and tells of the changes.
-    pub(crate) fn publish(&self, update: &mut dyn FnMut(&mut Published)) {
+    pub(crate) fn publish(&self, update: &mut dyn FnMut(&mut NodeStatus)) {
         let mut change = None;
-        self.status.send_if_modified(|published| {
+        let mut has_applied = false;
+        self.status.send_if_modified(|status| {
             let CopyStatus {
-                applied,
                 differs_since,
                 disputed_since,
                 ..
-            } = published.copy;
-            let before = Leadership::of(&published.copy.log);
-            update(published);
-            let copy = &mut published.copy;
+            } = status.copy;
+            let configuration = Arc::as_ptr(&status.configuration);
+            update(status);
+            let copy = &mut status.copy;
             self.version.store(copy.version, Ordering::Relaxed);
+            let before = Leadership::of(&status.log);
             let now = Leadership::of(&copy.log);
             if before != now {
                 copy.leader_changes += 1;
@@ -158,10 +196,19 @@ impl StatusPublisher {
             if (differs_since, disputed_since) != (copy.differs_since, copy.disputed_since) {
                 comparison::note_changes(differs_since, disputed_since, copy);
             }
-            self.watchers.follow(published);
-            // A later receiver sees the new value.
-            applied != published.copy.applied && self.is_watched()
+            has_applied = status.applied != copy.applied;
+            // The handle's own receiver never waits, and a later receiver sees the new value.
+            let wakes = self.status.receiver_count() > 1
+                && (has_applied
+                    || status.log != copy.log
+                    || configuration != Arc::as_ptr(&status.configuration));
+            status.log = copy.log;
+            status.applied = copy.applied;
+            wakes
         });
+        if has_applied && self.is_watched() {
+            self.applied.send_replace(());
+        }
         if let Some((before, now)) = change {
             log_change(before, now);
             self.leadership.send_replace(now);
