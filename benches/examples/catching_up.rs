@@ -186,8 +186,8 @@ async fn catch_up(majority: &Nodes, dir: &Path, link: u64, rate: u64) -> Result<
     loop {
         let goal = committed();
         sleep(LAG_MAX).await;
-        was_slowed |= leader.slows_writes_for().is_some();
-        if late.status().borrow().applied >= goal && late.snapshot_fetch().is_none() {
+        was_slowed |= leader.look(|copy| copy.slows_writes_for.is_some());
+        if late.status().borrow().applied >= goal && late.look(|copy| copy.fetch.is_none()) {
             break;
         }
         if began.elapsed() > GIVE_UP {

@@ -68,7 +68,7 @@ where
     let tenth = commands.div_ceil(10);
     for number in 1..=10 {
         let took = closed_count(&nodes, CLIENTS, PAYLOAD, tenth).await;
-        let snapshot = nodes.leader().status().borrow().snapshot;
+        let snapshot = nodes.leader().look(|copy| copy.snapshot);
         table.row([
             L::NAME.to_owned(),
             (number * tenth).to_string(),

@@ -60,12 +60,10 @@ async fn fill(member: &Member, keys: usize) -> String {
 }
 
 async fn until_written(members: &[Member]) {
-    until(|| {
-        members
-            .iter()
-            .all(|it| it.node.disk_space() == quorate_replica::DiskSpace::default())
-    })
-    .await;
+    let lacks_space = |copy: &quorate_node::CopyStatus| {
+        copy.is_disk_full || copy.is_quorum_full || copy.is_exhausted
+    };
+    until(|| !members.iter().any(|member| member.node.look(lacks_space))).await;
     for member in members {
         assert_eq!(member.ask("SET a 1").await, "+OK\r\n");
     }
@@ -78,7 +76,12 @@ async fn full_disks_take_deletes_through_every_member_and_then_writes() {
     // Its own disk has space, but it must not use up the rest on the others.
     let refused = fill(&members[2], 2000).await;
     assert!(refused.starts_with(NO_ROOM), "{refused}");
-    until(|| members[..2].iter().all(|it| it.node.disk_space().is_full)).await;
+    until(|| {
+        members[..2]
+            .iter()
+            .all(|it| it.node.look(|copy| copy.is_disk_full))
+    })
+    .await;
     let status = members[0].ask("INFO").await;
     assert!(
         status.contains("disk_full:yes") && status.contains("health:disk full"),
@@ -137,8 +140,8 @@ async fn a_member_that_takes_no_entries_asks_for_space_and_names_its_disk() {
     let set = format!("SET a {}", "v".repeat(20_000));
     // No space that the member frees may be used again, or it would recover meanwhile.
     disks[2].set_capacity(Some(0));
-    let space = || members[2].node.disk_space();
-    while !(space().is_full && space().is_exhausted) {
+    let node = &members[2].node;
+    while !node.look(|copy| copy.is_disk_full && copy.is_exhausted) {
         members[0].ask(&set).await;
     }
     assert_eq!(members[0].ask("SET b 1").await, "+OK\r\n");
@@ -166,7 +169,7 @@ async fn a_disk_that_holds_the_log_but_no_snapshot_takes_deletes() {
     disks[0].set_capacity(Some((12 << 20) + 200_000));
     let refused = fill(&members[0], 20).await;
     assert!(refused.starts_with(NO_ROOM), "{refused}");
-    assert!(members[0].node.status().borrow().journal.has_room);
+    assert!(members[0].node.look(|copy| copy.journal.has_room));
     assert_eq!(members[0].ask("FLUSHALL").await, "+OK\r\n");
     until_written(&members).await;
 }

@@ -115,12 +115,13 @@ pub use embedded::ClusterEnd;
 pub use error::{LogFailure, StartError, StopReason};
 pub use host::{Host, HostConfig, HostError, HostStatus, LogConfig};
 pub use log::backup::Backup;
-pub use log::compat::{HealthStatus, Load, NodeStatus, StateComparison};
+pub use log::comparison::StateComparison;
 pub use log::node::Node;
 pub use log::orders::{OrderError, Promoted, Transferred};
 pub use log::request::{Applied, Digest, PeerProgress};
 pub use log::session::{Session, SessionConfig};
 pub use log::status::Leadership;
+pub use log::status::NodeStatus;
 #[cfg(feature = "metrics")]
 pub use monitor::member::{serve_metrics, serve_metrics_of_logs, serve_metrics_with};
 pub use offline::{

@@ -50,7 +50,7 @@ async fn what_exceeds_the_budget_is_refused_at_once_and_not_kept() {
     let pending = waiting.iter().filter(is_pending).count();
     // Twice the budget: once in the queue, once in the replica.
     assert!(pending <= 2 * (1 << 20) / 4096, "{pending} wait");
-    assert!(status(&only).load.command_bytes_open <= 1 << 20);
+    assert!(status(&only).command_bytes_open <= 1 << 20);
     // Accepted commands fail as well, with the right error: they were never forwarded, or the old leader may have them.
     for fate in waiting {
         let failure = within(fate).await.unwrap_err();
@@ -64,8 +64,8 @@ async fn what_exceeds_the_budget_is_refused_at_once_and_not_kept() {
             "{failure}"
         );
     }
-    until(&only, |status| status.load.commands_open == 0).await;
-    assert_eq!(status(&only).load.command_bytes_open, 0);
+    until(&only, |status| status.commands_open == 0).await;
+    assert_eq!(status(&only).command_bytes_open, 0);
     cluster.stop().await;
 }
 

@@ -29,8 +29,8 @@ async fn three_members_commit_and_every_one_of_them_reads_it() {
     assert_eq!(status.applied, digest.applied);
     assert_eq!(status.configuration.voters(), [1, 2, 3].map(NodeId));
     assert_eq!(status.journal.durability, Durability::Fsync);
-    assert_eq!(status.load.commands_open, 0);
-    assert_eq!(status.load.parcels_malformed, 0);
+    assert_eq!(status.commands_open, 0);
+    assert_eq!(status.counters.messages_malformed, 0);
     cluster.stop().await;
 }
 
@@ -82,7 +82,7 @@ async fn commands_of_tasks_that_are_ready_together_share_records() {
             tokio::spawn(async move { increment(&member, "a").await });
         }
     });
-    until(&leader, |status| status.load.commands_open == 200).await;
+    until(&leader, |status| status.commands_open == 200).await;
     let records = status(&leader).journal.written.0 - before.0;
     assert!(records < 50, "{records} records");
 }
@@ -149,7 +149,7 @@ async fn a_cancelled_request_changes_nothing_for_the_others() {
         100
     );
     until(&leader, |status| {
-        status.load.commands_open == 0 && status.load.reads_open == 0
+        status.commands_open == 0 && status.reads_open == 0
     })
     .await;
     cluster.stop().await;
