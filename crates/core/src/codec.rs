@@ -81,7 +81,7 @@ pub fn encode<T: Serialize + VisitBatches>(value: &T) -> Encoded {
     encode_with_info(value, &SenderInfo::default())
 }
 
-/// Encodes `value` with facts about its sender, for links of wire version 2.
+/// Encodes `value` with facts about its sender.
 ///
 /// Without any facts, the result is that of [`encode`].
 pub fn encode_with_info<T: Serialize + VisitBatches>(value: &T, info: &SenderInfo) -> Encoded {

@@ -17,8 +17,8 @@ pub struct StateDigest {
 }
 
 impl StateDigest {
-    /// Stands for the digest of an unconfirmed state. No digest is taken at
-    /// log index zero, so earlier releases compare it with none.
+    /// Stands for the digest of an unconfirmed state. No digest is taken at log index zero, so
+    /// no member compares it with a real one.
     pub const WITHHELD: Self = Self {
         at: Position::ZERO,
         version: 0,

@@ -290,7 +290,7 @@ pub trait ReplicatedLog: Sized {
 
     /// Receives facts about `from`, just before the message that carried them.
     ///
-    /// Members of an older version send none. The facts can be as old as the message.
+    /// The facts can be as old as the message.
     fn on_sender(&mut self, now: Instant, from: NodeId, info: &SenderInfo) {
         let _ = (now, from, info);
     }

@@ -65,8 +65,8 @@ pub enum RequestError {
 
 /// Further errors, which can be matched like variants.
 ///
-/// A new variant would break programs that match all of them. These are forms of
-/// [`TooLarge`](Self::TooLarge), which such programs already take as a refusal that no retry cures.
+/// They are forms of [`TooLarge`](Self::TooLarge), because errors travel to clients, and a client
+/// of 0.1.5 could not decode a new variant. So their numbers must never change.
 impl RequestError {
     /// The type of the command or the state cannot decode its own encoding.
     /// [`Encoding::encode`](crate::Encoding::encode) gives the details.

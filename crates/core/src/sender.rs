@@ -9,8 +9,6 @@ use core::time::Duration;
 use crate::{Epoch, Life, NodeId, Position, StateDigest, Timestamp, fields};
 
 /// Facts about a member at the moment it sends a message.
-///
-/// Members whose link speaks wire version 1 send none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub struct SenderInfo {

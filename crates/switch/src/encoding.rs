@@ -1,7 +1,8 @@
 //! Messages and records of all generations. `docs/journal.md` has their bytes.
 //!
-//! Those of the first generation are exactly what its protocol writes, so that older programs read
-//! them. Later ones begin with a marker, the number of the generation, and the protocol.
+//! Those of the first generation are exactly what its protocol writes, so a log that never
+//! switches keeps its format. Later ones begin with a marker, the number of the generation, and the
+//! protocol.
 
 use alloc::boxed::Box;
 

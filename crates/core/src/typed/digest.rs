@@ -81,7 +81,7 @@ impl Flavor for Hasher {
     }
 }
 
-/// Older programs calculate it in this way, and compare it with that of newer ones.
+/// Members of different releases compare their digests, so the calculation must not change.
 #[test]
 fn the_digest_is_that_of_the_whole_encoding() {
     for length in 0..=26 {

@@ -162,7 +162,7 @@ pub struct Outgoing<'a> {
     pub heartbeat_kind: Option<u8>,
     /// Time of this iteration.
     pub now: Instant,
-    /// Facts that go with it. The driver sets `met_former`, or clears them for an older peer.
+    /// Facts that go with it. The driver sets `met_former`.
     pub info: SenderInfo,
     pub(super) encode: &'a dyn Fn(&SenderInfo) -> Encoded,
 }

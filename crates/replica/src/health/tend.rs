@@ -155,7 +155,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     pub(crate) fn tend_health(&mut self, now: Instant, out: &mut Effects<L, S>) {
         self.health.note_leadership(now, &self.leading.status);
         let every = self.health.config.every;
-        // The preferred member may return with a program for which no host vouches.
+        // The preferred member may return without a host that vouches for it.
         if self.rest.relies_on_hosts()
             && self.health.next.is_none()
             && !every.is_zero()

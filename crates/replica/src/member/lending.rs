@@ -6,8 +6,6 @@
 //! 2. Entries up to the last one, out of this member's damaged journal. The answer names the entry
 //!    before them, which the member asks for next.
 //! 3. The offer of a snapshot that includes the first one.
-//!
-//! Earlier versions ignore the second and the third answer.
 
 use alloc::vec::Vec;
 
@@ -27,7 +25,7 @@ use crate::{Replica, ReplicaMessage};
 /// Snapshot in the place of entries. It is sent with offset zero.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct SnapshotOffer {
-    /// Zero. Earlier versions read it as the index of entries that they have not asked for.
+    /// Always zero. Members of 0.1.5 expect this field in the encoding.
     first: Position,
     pub(super) snapshot: SnapshotMeta,
     /// Last configuration in the snapshot, and its log index.

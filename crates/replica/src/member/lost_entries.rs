@@ -23,7 +23,7 @@ pub(crate) struct TakingBack {
 }
 
 /// Returns the description of missing entries in requests and answers: a snapshot without bytes that
-/// ends with the last of them. Version 0.1.0 answers that it does not have it.
+/// ends with the last of them.
 pub(super) const fn missing_up_to((position, epoch): (Position, Epoch)) -> SnapshotMeta {
     SnapshotMeta {
         position,

@@ -43,7 +43,7 @@ pub(crate) struct ReadFrom {
     pub(crate) at: Position,
     /// `true` if the answer comes from a lease, without a quorum.
     pub(crate) leased: bool,
-    /// Log time of the question. Zero if the leader has an older version that does not send it.
+    /// Log time of the question. Zero if the answer came without one.
     pub(crate) time: Timestamp,
 }
 

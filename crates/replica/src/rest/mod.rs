@@ -7,7 +7,7 @@
 //! | file | sign of life | used |
 //! |---|---|---|
 //! | `vouched.rs`, `leader.rs`, `follower.rs` | any message from the peer's host | usually |
-//! | `timed.rs` | a heartbeat every 700 ms | without a host, beside an older program, and while a member is in trouble |
+//! | `timed.rs` | a heartbeat every 700 ms | if a member has no host, and while a member is in trouble |
 
 mod follower;
 mod leader;

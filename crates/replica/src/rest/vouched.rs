@@ -10,7 +10,7 @@
 //!
 //! A member whose word no longer holds says so. If that message or a wake-up gets lost, or if the
 //! member hangs, its word runs out. A member in trouble gives no word, because the others need its
-//! facts more often. Its log then rests as those of older programs do.
+//! facts more often. Its log then takes the [timed rest](super::timed).
 
 use core::time::Duration;
 

@@ -8,8 +8,8 @@
 //!    continues its own. Only then does its log hear of it.
 //! 4. The state is brought up to date from that file ([`install`](super::install)).
 //!
-//! The question is a [`ReplicaMessage::ChunkRequest`] for no bytes. Earlier versions answer that
-//! they lack it, and then send the whole snapshot.
+//! The question is a [`ReplicaMessage::ChunkRequest`] for no bytes. A member that lacks the
+//! entries says so, and then sends the whole snapshot.
 
 use quorate_core::snapshot_format::MissingEntries;
 use quorate_core::{

@@ -85,7 +85,8 @@ impl EarlyCommits {
             if follower.awaited.min(status.durable) <= known {
                 continue;
             }
-            // An older member would wait for a read index that a new leader may never reach.
+            // Each member must have said that it takes read indexes which are not committed yet.
+            // Otherwise it could wait for one that a new leader never reaches.
             let mut members = log.configuration().members().iter();
             if !members.all(|member| member.id == own || able.contains(&member.id)) {
                 continue;

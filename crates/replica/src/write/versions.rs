@@ -12,8 +12,8 @@ pub(crate) struct Versions {
 }
 
 impl Versions {
-    /// Stores the version that `from` reports with a control message. A member with older software reports none, and knows only
-    /// version 1.
+    /// Stores the version that `from` reports with a control message. A member whose state
+    /// machine knows only version 1 reports none.
     pub(super) fn on_control(&mut self, from: NodeId, info: &SenderInfo) {
         let version = info.commands.unwrap_or(1);
         if self.told.insert(from, version) != Some(version) {
