@@ -8,8 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::catalog::CopyId;
-use crate::report::{CopyReport, Report};
-use crate::view::Standing;
+use crate::report::{CopyReport, Report, Standing};
 use crate::view::thresholds::{CRASH_LOOP, RECENT_CRASH, STABLE};
 
 /// Recent troubles of the copies of one host. It is empty for a healthy host.

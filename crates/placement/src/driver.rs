@@ -298,7 +298,7 @@ pub struct Opening {
     /// Number of the log's latest generation.
     #[doc(hidden)]
     pub generation: u32,
-    /// `false` while older programs may run the log, which do not follow this catalog.
+    /// `false` while the catalog is inherited, so that the log does not follow it yet.
     #[doc(hidden)]
     pub has_catalog: bool,
 }

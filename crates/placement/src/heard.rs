@@ -8,9 +8,9 @@ use quorate_core::{Instant, NodeId};
 
 use crate::catalog::CopyId;
 use crate::downtime::Downtime;
-use crate::report::{Condition, CopyReport, Phase, Report};
+use crate::report::{Condition, CopyReport, Phase, Report, Standing};
+use crate::trouble::Trouble;
 use crate::view::thresholds::{LINK_CUT, SILENCE};
-use crate::view::{Standing, Trouble};
 
 /// Largest number of hosts whose reports are kept.
 const HOSTS_MAX: usize = 256;
@@ -144,8 +144,8 @@ impl Heard {
         if self.hosts.len() >= HOSTS_MAX {
             self.hosts.retain(|_, it| now.since(it.at) < SILENCE);
         }
-        let known = self.hosts.get(&report.id);
-        if known.is_none() && self.hosts.len() >= HOSTS_MAX {
+        let is_known = self.hosts.contains_key(&report.id);
+        if !is_known && self.hosts.len() >= HOSTS_MAX {
             return;
         }
         let entry = self.hosts.entry(report.id).or_insert_with(|| Entry {
@@ -161,9 +161,9 @@ impl Heard {
         let has_restarted = entry.report.run != report.run;
         let absence = now.since(entry.at.max(self.began));
         if has_restarted || absence >= SILENCE {
-            // An older host does not announce its stops. The last report of a run can arrive after
-            // the first of the next, which is no further crash.
-            let was_unplanned = entry.report.details.is_some() && !entry.report.is_stopping();
+            // The last report of a run can arrive after the first of the next, which is no further
+            // crash.
+            let was_unplanned = is_known && !entry.report.is_stopping();
             let has_crashed =
                 has_restarted && was_unplanned && entry.former_run != Some(report.run);
             entry
@@ -202,13 +202,6 @@ impl Heard {
     pub(crate) fn report(&self, host: NodeId) -> Option<&Report> {
         let entry = self.hosts.get(&host)?;
         entry.is_heard(self.now).then_some(&entry.report)
-    }
-
-    /// Returns `true` if the last report of a host, however old, was of this version.
-    pub(crate) fn is_current(&self, host: NodeId) -> bool {
-        self.hosts
-            .get(&host)
-            .is_some_and(|entry| entry.report.details.is_some())
     }
 
     /// Returns `true` if each host that is not silent was heard after this time.

@@ -37,6 +37,7 @@ pub mod metrics;
 mod planner;
 mod report;
 mod settings;
+mod trouble;
 mod view;
 
 pub use catalog::{
@@ -46,10 +47,10 @@ pub use catalog::{
 pub use driver::{Action, CopyState, Local, LogState, Opening, Peer, Task};
 pub use keeper::Keeper;
 pub use planner::{Forecast, Goal, UnmetGoal};
+pub use report::{Archived, Standing};
 pub use settings::Settings;
 pub use view::{
-    Archived, CommandLine, CopyHealth, Finding, Health, HostHealth, KindHealth, Level, LogHealth,
-    Standing,
+    CommandLine, CopyHealth, Finding, Health, HostHealth, KindHealth, Level, LogHealth,
 };
 
 #[doc(hidden)]
@@ -59,7 +60,9 @@ pub use catalog::Succession;
 #[doc(hidden)]
 pub use settings::{ArchiveSettings, Timing};
 #[doc(hidden)]
+pub use trouble::Trouble;
+#[doc(hidden)]
 pub use view::{
     Availability, Cause, CopyReadiness, Excuse, FirstLog, FirstLogTracker, Hosts, LocalLog, Loss,
-    MemberReport, Recovery, Remedy, Service, ServiceTracker, Step, Subject, Trouble,
+    MemberReport, Recovery, Remedy, Service, ServiceTracker, Step, Subject,
 };

@@ -1,18 +1,22 @@
 //! Messages between keepers. They need no leader, and may get lost.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{Epoch, Life, NodeId, Position, ReplicationMode, Seal};
+use quorate_core::{Epoch, Life, NodeId, Position, ReplicationMode, Seal, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{CopyId, HostRecord, LogId};
 use crate::settings::{ArchiveSettings, Timing};
-use crate::view::{Archived, Troubles};
+use crate::trouble::Troubles;
 
 /// First byte of a [`Message::Report`].
 const REPORT: u8 = 0;
+/// Version of the catalog that each report of release 0.1.5 names.
+const CATALOG_VERSION_MIN: u16 = 3;
 
 /// Message of a keeper. New variants go to the end, and bytes behind one are left to later versions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,13 +67,11 @@ pub(crate) struct Report {
     pub(crate) is_full: bool,
     pub(crate) kinds: BTreeSet<String>,
     pub(crate) copies: BTreeMap<CopyId, CopyReport>,
-    /// `None` from an older host, also if that has only passed the report on.
     #[serde(skip)]
-    pub(crate) details: Option<Details>,
+    pub(crate) details: Details,
 }
 
-/// Part of a report that older hosts do not know. It travels behind the message, followed by the
-/// [`Progress`] of each copy.
+/// Part of a report that travels behind the message, followed by the [`Progress`] of each copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Details {
     pub(crate) phase: Phase,
@@ -86,12 +88,11 @@ pub(crate) struct Details {
     pub(crate) timing: Option<Timing>,
     /// Last log that its catalog has created.
     pub(crate) last_log: LogId,
-    /// Latest version of the catalog that its program knows. It travels behind the last [`Progress`],
-    /// and is `None` from 0.1.3, also if that has only passed the report on.
+    /// Latest version of the catalog that its program knows, or zero if the report does not say.
+    /// It travels behind the last [`Progress`].
     #[serde(skip)]
-    pub(crate) catalog_version: Option<u16>,
-    /// It travels behind the last [`ArchiveNote`]. `None` from a program without archives, and from
-    /// 0.1.4, also if that has only passed the report on.
+    pub(crate) catalog_version: u16,
+    /// It travels behind the last [`ArchiveNote`]. `None` from a program without archives.
     #[serde(skip)]
     pub(crate) archive: Option<ArchiveSettings>,
     /// Release of the program, if that names one. It travels behind [`Self::archive`].
@@ -111,16 +112,16 @@ pub(crate) enum Phase {
 }
 
 impl Report {
-    pub(crate) fn phase(&self) -> Phase {
-        self.details
-            .as_ref()
-            .map_or(Phase::Running, |details| details.phase)
+    pub(crate) const fn phase(&self) -> Phase {
+        self.details.phase
     }
 
-    /// Returns the latest version of the catalog that the host is known to read.
-    pub(crate) fn catalog_version(&self) -> u16 {
-        let details = self.details.as_ref();
-        details.map_or(1, |details| details.catalog_version.unwrap_or(2))
+    /// Returns `true` if a host that is too old for this release has sent it, or has passed it on.
+    ///
+    /// The handshake does not tell such hosts from newer ones. Release 0.1.4 passes, because the
+    /// report of a server has the same bytes in 0.1.4 and in 0.1.5.
+    pub(crate) const fn is_too_old(&self) -> bool {
+        self.details.catalog_version < CATALOG_VERSION_MIN
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
@@ -180,10 +181,8 @@ pub(crate) struct CopyReport {
     /// Log index of its configuration, if it is in memory and counts, but too many of its voters are
     /// empty for a quorum, or are stranded with a later configuration.
     pub(crate) stranded_at: Option<Position>,
-    /// `None` in a report without [`Details`].
     #[serde(skip)]
-    pub(crate) progress: Option<Progress>,
-    /// Empty from 0.1.3, also if that has only passed the report on.
+    pub(crate) progress: Progress,
     #[serde(skip)]
     pub(crate) notes: Notes,
 }
@@ -209,6 +208,18 @@ impl PartialEq for ArchiveNote {
     fn eq(&self, other: &Self) -> bool {
         self.0.is_some() == other.0.is_some()
     }
+}
+
+/// Part of a log that is in its archive, as its leader has last reported it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Archived {
+    /// Log index up to which all writes can be restored. Zero until a new leader has caught up.
+    pub position: Position,
+    /// Log time of that entry.
+    pub time: Timestamp,
+    /// Age of the oldest write that the leader has not uploaded. Zero if there is none.
+    pub behind: Duration,
 }
 
 /// Size and load of a copy. All compare as equal, as a [`CommitIndex`] does.
@@ -254,7 +265,7 @@ pub(crate) struct Sealing {
 pub(crate) enum SealStep {
     /// Its program has only one protocol, or its epochs are used up.
     Impossible,
-    /// It has yet to store a snapshot. A host of 0.1.3 reports this while it writes a large one.
+    /// It has yet to store a snapshot.
     Unproven,
     Ready,
     /// It knows that a seal is committed.
@@ -322,14 +333,46 @@ impl PartialEq for CommitIndex {
     }
 }
 
-/// Of an older host, only the condition is known. A whole copy is taken to do everything.
 impl CopyReport {
-    pub(crate) fn pace(&self) -> Option<&Pace> {
-        Some(&self.progress.as_ref()?.pace)
+    /// Returns the report of a copy of which only the condition is known. A whole copy is taken to
+    /// be live, and to do everything.
+    pub(crate) fn assumed(condition: Condition) -> Self {
+        let is_whole = condition == Condition::Whole;
+        let progress = Progress {
+            pace: if is_whole {
+                Pace::Live
+            } else {
+                Pace::CatchingUp
+            },
+            stores: is_whole,
+            serves: is_whole,
+            applies: is_whole,
+            ..Progress::default()
+        };
+        Self {
+            condition,
+            progress,
+            ..Self::default()
+        }
     }
 
-    pub(crate) fn lead(&self) -> Option<&Lead> {
-        self.progress.as_ref()?.lead.as_ref()
+    /// Returns the standing that the host itself sees.
+    pub(crate) const fn standing(&self) -> Standing {
+        match (&self.condition, self.pace()) {
+            (Condition::Failed { .. } | Condition::Held(_), _) | (_, Pace::Stalled(_)) => {
+                Standing::Stalled
+            }
+            (Condition::Whole, Pace::Live) => Standing::Live,
+            _ => Standing::CatchingUp,
+        }
+    }
+
+    pub(crate) const fn pace(&self) -> &Pace {
+        &self.progress.pace
+    }
+
+    pub(crate) const fn lead(&self) -> Option<&Lead> {
+        self.progress.lead.as_ref()
     }
 
     pub(crate) fn commit_index(&self) -> Option<Position> {
@@ -346,22 +389,42 @@ impl CopyReport {
         figures(self) == figures(other)
     }
 
-    pub(crate) fn stores(&self) -> bool {
-        self.does(|progress| progress.stores)
+    pub(crate) const fn stores(&self) -> bool {
+        self.progress.stores
     }
 
-    pub(crate) fn serves(&self) -> bool {
-        self.does(|progress| progress.serves)
+    pub(crate) const fn serves(&self) -> bool {
+        self.progress.serves
     }
 
-    pub(crate) fn applies(&self) -> bool {
-        self.does(|progress| progress.applies)
+    pub(crate) const fn applies(&self) -> bool {
+        self.progress.applies
     }
+}
 
-    fn does(&self, work: fn(&Progress) -> bool) -> bool {
-        self.progress
-            .as_ref()
-            .map_or(self.condition == Condition::Whole, work)
+/// Use that a copy is to its log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Standing {
+    /// It has applied all that its leader had committed 5 s ago.
+    Live,
+    /// It is behind, and opens, fetches, loads or applies. It is given any time for that.
+    CatchingUp,
+    /// It makes no progress, has halted, cannot store its data, or is in a crash loop.
+    Stalled,
+    /// Its host is not heard.
+    #[default]
+    Silent,
+}
+
+impl fmt::Display for Standing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Live => "live",
+            Self::CatchingUp => "catching up",
+            Self::Stalled => "stalled",
+            Self::Silent => "silent",
+        })
     }
 }
 
@@ -429,14 +492,13 @@ impl Message {
 
     pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = append(self, Vec::new());
-        if let Self::Report(_, report) | Self::Relay(_, report) = self
-            && let Some(details) = &report.details
-        {
+        if let Self::Report(_, report) | Self::Relay(_, report) = self {
+            let details = &report.details;
             bytes = append(details, bytes);
             for copy in report.copies.values() {
-                bytes = append(&copy.progress, bytes);
+                bytes = append(&Some(&copy.progress), bytes);
             }
-            bytes = append(&details.catalog_version, bytes);
+            bytes = append(&Some(details.catalog_version), bytes);
             for copy in report.copies.values() {
                 bytes = append(&copy.notes, bytes);
             }
@@ -465,6 +527,7 @@ impl Message {
         [&append(&number, vec![REPORT]), body].concat().into()
     }
 
+    /// Decodes a message. A report that ends early is [too old](Report::is_too_old).
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (mut message, rest) = postcard::take_from_bytes(bytes).ok()?;
         if let Self::Report(_, report) | Self::Relay(_, report) = &mut message
@@ -472,9 +535,13 @@ impl Message {
         {
             let report = Arc::make_mut(report);
             for copy in report.copies.values_mut() {
-                (copy.progress, rest) = postcard::take_from_bytes(rest).ok()?;
+                let progress: Option<Progress>;
+                (progress, rest) = postcard::take_from_bytes(rest).ok()?;
+                copy.progress = progress.unwrap_or_default();
             }
-            (details.catalog_version, rest) = postcard::take_from_bytes(rest).unwrap_or_default();
+            let version: Option<u16>;
+            (version, rest) = postcard::take_from_bytes(rest).unwrap_or_default();
+            details.catalog_version = version.unwrap_or(0);
             for copy in report.copies.values_mut() {
                 (copy.notes, rest) = postcard::take_from_bytes(rest).unwrap_or_default();
             }
@@ -483,7 +550,7 @@ impl Message {
             }
             (details.archive, rest) = postcard::take_from_bytes(rest).unwrap_or_default();
             (details.release, _) = postcard::take_from_bytes(rest).unwrap_or_default();
-            report.details = Some(details);
+            report.details = details;
         }
         Some(message)
     }
@@ -504,7 +571,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn details_have_these_bytes_behind_the_report_that_older_hosts_read() {
+    fn details_have_these_bytes_behind_the_message() {
         let lead = Lead {
             epoch: Epoch::default(),
             committed: Some(CommitIndex(Position(9))),
@@ -535,9 +602,9 @@ mod tests {
             }),
         };
         let mut report = Report::default();
-        report.copies.entry(CopyId::CATALOG).or_default().progress = Some(progress);
-        let older = Message::Report(1, report.clone().into()).encode();
-        report.details = Some(Details {
+        report.copies.entry(CopyId::CATALOG).or_default().progress = progress;
+        let head = append(&Message::Report(1, report.clone().into()), Vec::new());
+        report.details = Details {
             phase: Phase::Ended,
             hints: [(CopyId::CATALOG, 5)].into(),
             noted_stops: [NodeId(6)].into(),
@@ -546,22 +613,22 @@ mod tests {
             last_log: LogId::new(9),
             versions: [("k".to_owned(), 3)].into(),
             timing: Some(Timing {
-                election_timeout: std::time::Duration::from_secs(2),
+                election_timeout: Duration::from_secs(2),
                 lease_drift_ppm: Some(8),
             }),
             ..Details::default()
-        });
+        };
         let details = b"\x02\x01\0\0\x05\x01\x06\x01\x01\x01a\x01\x01k\x03\x01\x02\0\x01\x08\x09";
         let progress =
             b"\x01\x02\x02\x07\x01\0\x01\x01\0\0\x01\x09\x01\x03\x01\x05\x01\x08\x01\x01\x01\x01\x04";
         let sealing = b"\x01\x02\x04\x09\0\0\x07\x06\x01";
-        let bytes = [&older[..], details, progress, sealing].concat();
+        let bytes = [&head[..], details, progress, sealing].concat();
         assert_eq!(
             Message::decode(&bytes),
             Some(Message::Report(1, report.clone().into()))
         );
 
-        report.details.get_or_insert_default().catalog_version = Some(3);
+        report.details.catalog_version = 3;
         let bytes = [&bytes[..], b"\x01\x03\0\0\0\0"].concat();
         let message = Message::Report(1, report.into());
         assert_eq!(message.encode(), bytes);
@@ -578,17 +645,16 @@ mod tests {
     fn settings_of_the_archive_and_the_release_have_these_bytes_at_the_end() {
         let mut report = Report::default();
         report.copies.entry(CopyId::CATALOG).or_default();
-        report.details = Some(Details::default());
-        let older = Message::Report(1, report.clone().into()).encode();
-        report.details.get_or_insert_default().archive = Some(ArchiveSettings {
-            keep: std::time::Duration::from_secs(60),
+        let plain = Message::Report(1, report.clone().into()).encode();
+        report.details.archive = Some(ArchiveSettings {
+            keep: Duration::from_secs(60),
             format: 1,
         });
         let mut released = report.clone();
-        released.details.get_or_insert_default().release = Some("7".to_owned());
+        released.details.release = Some("7".to_owned());
         for (report, end) in [(report, &b""[..]), (released, b"\x01\x017")] {
             let message = Message::Report(1, report.into());
-            let bytes = [&older[..], b"\0\x01\x3c\0\x01", end].concat();
+            let bytes = [&plain[..], b"\0\x01\x3c\0\x01", end].concat();
             assert_eq!(message.encode(), bytes);
             assert_eq!(Message::decode(&bytes), Some(message));
         }
@@ -641,7 +707,7 @@ mod tests {
             mebibytes: 6,
             orphan: Some(Position(7)),
             stranded_at: None,
-            progress: None,
+            progress: Progress::default(),
             notes: Notes::default(),
         };
         let report = Report {
@@ -671,10 +737,12 @@ mod tests {
                 b"\0\x09\x01\x02\x01a\0\0\0\x01\x03\0\x04\0\0\x01\x08\0\0\0\x01\0\0\x04\x01\x05\x06\x01\x07\0",
             ),
             (Message::Later(4, [CopyId::CATALOG].into()), b"\x03\x04\x01\0\0"),
-(Message::Call(call), b"\x02\x03\x01\x60\x04\0\x01\x01\x01a"),
+            (Message::Call(call), b"\x02\x03\x01\x60\x04\0\x01\x01\x01a"),
         ];
         for (message, bytes) in golden {
-            assert_eq!(message.encode(), bytes);
+            // Other tests have the bytes that follow a report.
+            assert_eq!(append(&message, Vec::new()), bytes);
+            assert!(message.encode().starts_with(bytes));
             assert_eq!(Message::decode(&[bytes, b"later"].concat()), Some(message));
         }
     }

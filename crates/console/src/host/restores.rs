@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate::archive::{self, Archive, ArchiveError, Moment};
-use quorate::{Cluster, HostState, LogHealth, LogSpec, Position};
+use quorate::{CatalogLog, Cluster, LogHealth, LogSpec, Position};
 
 use super::session::Session;
 use crate::arguments::{Goals, Restore, Source};
@@ -199,23 +199,8 @@ fn spec_of(cluster: &Cluster, health: &LogHealth, changes: &Goals) -> LogSpec {
     let Some(log) = catalog.logs.get(&health.id) else {
         return changes.apply_to(LogSpec::new(health.policy));
     };
-    let mut spec = LogSpec::new(changes.policy.or(log.wanted_policy).unwrap_or(log.policy));
-    let mut hosts = log.hosts.clone();
-    hosts.sort_by_key(|host| Some(*host) != log.leader);
-    if log.is_pinned
-        && hosts
-            .iter()
-            .all(|host| catalog.state_of(*host) == HostState::Active)
-    {
-        spec = spec.hosts(hosts);
-    } else if !log.has_default_copies {
-        spec = spec.copies(log.copies.into());
-    }
-    spec = log.leader_zone.iter().fold(spec, LogSpec::leader_zone);
-    changes.apply_to(
-        log.read_copies
-            .iter()
-            .cloned()
-            .fold(spec, LogSpec::read_copies),
-    )
+    // `apply_to` would drop the other goals together with the policy.
+    let mut log = CatalogLog::clone(log);
+    log.wanted_policy = changes.policy.or(log.wanted_policy);
+    changes.apply_to(catalog.spec_of(&log))
 }

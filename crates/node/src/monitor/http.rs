@@ -31,7 +31,6 @@ impl Route {
         let mut parameters = uri.query().unwrap_or_default().split('&');
         match uri.path() {
             _ if !matches!(*method, Method::GET | Method::HEAD) => Self::WrongMethod,
-            // Older releases ignore a parameter, so one job can scrape a cluster during its update.
             "/metrics" => match parameters.find_map(|pair| pair.strip_prefix("form=")) {
                 None | Some("full") => Self::Metrics(Form::Full),
                 Some("compact") => Self::Metrics(Form::Compact),

@@ -12,107 +12,19 @@
 //! sole voter that restarts during a move waits for the report of the new host.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use quorate_core::parts::list_limit;
-use quorate_core::{Epoch, Instant, NodeId, Position};
+use quorate_core::{NodeId, Position};
 
-use super::leader::Duty;
-use super::progress::{Tracker, Unchanged};
-use super::round::{Glance, Round};
-use super::{Keeper, LINGER, TICK};
+use super::round::Round;
+use super::{Keeper, LINGER};
 use crate::catalog::{Catalog, CopyId, Log, Order};
 use crate::driver::{CopyState, Local, LogState, Opening, Task};
-use crate::report::{Condition, CopyReport, Phase, Progress};
+use crate::report::{Condition, CopyReport, Phase};
 use crate::view::thresholds::LINK_CUT;
 
-/// Time before a copy that has failed is opened again.
-const REOPEN_AFTER: Duration = Duration::from_secs(5);
 /// Number of logs that a host founds at once. Many more would all run into their timeouts.
 const FOUNDINGS_MAX: usize = 64;
-/// Time after which a founding no longer counts for that, so that those that hang do not stop the others.
-const FOUNDING_USUAL: Duration = Duration::from_secs(3);
-
-/// Notes of the keeper on one copy.
-#[derive(Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
-pub(super) struct Kept {
-    /// `true` while it has a task.
-    pub(super) is_busy: bool,
-    /// `true` if its last turn has done anything for it, or waits for something.
-    pub(super) has_work: bool,
-    /// Its state, while it is settled.
-    pub(super) settled: Option<Glance>,
-    pub(super) last_task: Option<(Instant, Task)>,
-    /// `true` if it was opened to found the log.
-    founds: bool,
-    /// `true` once it is known not to be the older copy of a sole voter.
-    is_trusted: bool,
-    /// Reason for which it is kept closed.
-    pub(super) held: Option<String>,
-    /// `true` if it runs, and has the history that the catalog names.
-    pub(super) is_of_history: bool,
-    /// `true` if it also counts in its log.
-    pub(super) is_whole: bool,
-    /// `true` if it counts in a log whose history this host has not learned from the catalog. It
-    /// serves nothing, but the hosts that have learned it may need this copy for a majority.
-    pub(super) is_founder: bool,
-    pub(super) serves: bool,
-    pub(super) is_watched: bool,
-    pub(super) failed_since: Option<Instant>,
-    unwanted_since: Option<Instant>,
-    /// Time since which it follows no leader that hears it.
-    pub(super) orphan_since: Option<Instant>,
-    /// Its epoch during that time.
-    pub(super) orphan_epoch: Unchanged<Epoch>,
-    pub(super) duty: Option<Duty>,
-    pub(super) tracker: Tracker,
-    pub(super) progress: Progress,
-    pub(super) noted: super::notes::Noted,
-}
-
-impl Kept {
-    /// Returns `true` if it was opened a moment ago to found a log, and has no history yet.
-    fn is_founding(&self, now: Instant, copy: Option<&CopyState>) -> bool {
-        let last = self.last_task.as_ref();
-        self.founds
-            && last.is_some_and(|it| now.since(it.0) < FOUNDING_USUAL)
-            && copy.and_then(|it| it.log.as_ref()?.history).is_none()
-    }
-
-    /// Returns `true` while a task stops it. It looks open until that is done.
-    const fn is_stopping(&self) -> bool {
-        self.is_busy
-            && matches!(
-                self.last_task,
-                Some((_, Task::Close | Task::Remove | Task::SetAside))
-            )
-    }
-
-    /// Returns `true` if it had this task so recently that it would fail again.
-    pub(super) fn has_just_tried(&self, now: Instant, task: &Task) -> bool {
-        let pause = match task {
-            Task::Open(_) if self.failed_since.is_some() => REOPEN_AFTER,
-            Task::SetAside => REOPEN_AFTER,
-            Task::Remove
-            | Task::Found
-            | Task::Transfer(_)
-            | Task::Promote
-            | Task::Switch(_)
-            | Task::ExpectVoters(_) => LINGER,
-            Task::Touch => Duration::ZERO,
-            Task::Open(_)
-            | Task::Close
-            | Task::Reconfigure(_)
-            | Task::SetMode(_)
-            | Task::ExpectSeal(_)
-            | Task::Seal(_)
-            | Task::Succeed(_) => TICK.0,
-        };
-        let last = self.last_task.as_ref();
-        last.is_some_and(|(at, last)| last == task && now.since(*at) < pause)
-    }
-}
 
 /// Judgement on a copy whose only voter is this host.
 enum SoleVoter {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_core::{Instant, NodeId, RoleKind, WriteAck};
 
 use super::Keeper;
-use super::copies::Kept;
+use super::kept::Kept;
 use crate::catalog::{CopyId, Log};
 use crate::driver::{LogState, Task};
 use crate::view::thresholds::STALL;

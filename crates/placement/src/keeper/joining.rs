@@ -201,7 +201,7 @@ impl Keeper {
         let admit = |theirs: &Report| match self.catalog.hosts.get(&theirs.id) {
             _ if !self.is_confirmed() || self.refusal(theirs).is_some() => None,
             None => Some(Order::Admit(theirs.id, theirs.record.clone())),
-            Some(host) if host.state == HostState::Removed && asks_for_reuse(theirs) => {
+            Some(host) if host.state == HostState::Removed && theirs.details.reuses_id => {
                 Some(Order::Add(theirs.id, theirs.record.clone()))
             }
             Some(_) => None,
@@ -216,7 +216,7 @@ impl Keeper {
     /// Returns the reason for which an empty host is not taken in without an operator.
     pub(super) fn refusal(&self, theirs: &Report) -> Option<String> {
         let is_member = self.catalog.state_of(theirs.id) != HostState::Removed;
-        if !is_member && self.catalog.hosts.contains_key(&theirs.id) && !asks_for_reuse(theirs) {
+        if !is_member && self.catalog.hosts.contains_key(&theirs.id) && !theirs.details.reuses_id {
             return Some(
                 "its id was removed: give it a new one, or the setting reuse-id".to_owned(),
             );
@@ -253,7 +253,7 @@ impl Keeper {
         let verdict = match self.catalog.hosts.get(&host).map(|it| it.state) {
             // An operator may have added it again.
             _ if !self.is_confirmed() => waiting("the catalog has no quorum"),
-            Some(HostState::Removed) if !theirs.is_some_and(|theirs| asks_for_reuse(theirs)) => {
+            Some(HostState::Removed) if !theirs.is_some_and(|theirs| theirs.details.reuses_id) => {
                 Verdict::Removed
             }
             state => match theirs.and_then(|it| self.refusal(it)) {
@@ -294,11 +294,4 @@ impl Keeper {
             Verdict::Removed => {}
         }
     }
-}
-
-fn asks_for_reuse(theirs: &Report) -> bool {
-    theirs
-        .details
-        .as_ref()
-        .is_some_and(|details| details.reuses_id)
 }

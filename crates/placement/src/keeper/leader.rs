@@ -11,8 +11,7 @@ use super::progress::Unchanged;
 use super::{Keeper, LINGER};
 use crate::catalog::{Change, CopyId, HostState, Log, Order};
 use crate::driver::{LogState, Task};
-use crate::report::{Condition, Pace, Phase, Stall};
-use crate::view::Standing;
+use crate::report::{Condition, Pace, Phase, Stall, Standing};
 use crate::view::thresholds::{MOVE_STALLED, MOVE_UNREACHABLE};
 
 /// Time between the signs of life of a host that runs a change.
@@ -294,7 +293,7 @@ impl Keeper {
             ATTEMPTS_MAX
         };
         match (&copy.condition, copy.pace()) {
-            (Condition::Failed { .. }, _) | (_, Some(Pace::Stalled(Stall::NoRoomToFetch))) => {
+            (Condition::Failed { .. }, _) | (_, Pace::Stalled(Stall::NoRoomToFetch)) => {
                 Some(copy.explain(host))
             }
             (Condition::Fetching { attempt, .. }, _) if *attempt > attempts_max => {
@@ -335,7 +334,7 @@ impl Keeper {
         let mut copies = needed
             .iter()
             .filter_map(|host| Some((*host, self.heard.copy(*host, id)?)));
-        // Older hosts do not judge their own progress, but tell these bytes.
+        // A fetch advances only while its bytes grow, whatever the copy says of its pace.
         let fetched = copies.clone().map(|(_, copy)| match copy.condition {
             Condition::Fetching { stored, .. } => stored,
             _ => 0,
@@ -343,7 +342,7 @@ impl Keeper {
         let progress = (state.status.configured, fetched.fold(0, u64::wrapping_add));
         let catches_up = copies.clone().any(|(_, copy)| match copy.condition {
             Condition::Fetching { stored, size, .. } => stored >= size,
-            _ => copy.progress.is_some() && copy.standing() == Standing::CatchingUp,
+            _ => copy.standing() == Standing::CatchingUp,
         });
         if std::mem::replace(&mut duty.progress, progress) != progress
             || (catches_up && state.is_steady())

@@ -3,8 +3,9 @@
 //! | file | decides |
 //! |---|---|
 //! | `round.rs` | which copies a turn looks at |
+//! | `kept.rs` | what the keeper remembers about a copy |
 //! | `joining.rs` | who founds the cluster, and who may join it |
-//! | `refusals.rs` | which hosts belong to another cluster |
+//! | `refusals.rs` | which hosts belong to another cluster, or are too old |
 //! | `copies.rs` | which copies are opened, serve, and are deleted |
 //! | `leader.rs`, `members.rs` | the steps by which a leader moves its log |
 //! | `new_logs.rs` | the short turns that new logs get in between |
@@ -22,6 +23,7 @@ mod disk;
 mod follower;
 mod joining;
 mod judgement;
+mod kept;
 mod leader;
 mod members;
 mod new_logs;
@@ -43,10 +45,10 @@ use quorate_core::parts::list_limit;
 use quorate_core::{Configuration, Instant, NodeId, Position, Timestamp};
 use quorate_replica::Clock;
 
-use self::copies::Kept;
 use self::disk::DiskWatch;
 use self::joining::Joining;
 use self::judgement::Judgement;
+use self::kept::Kept;
 pub(crate) use self::notes::Meter;
 pub(crate) use self::progress::Tracker;
 use self::refusals::Refusals;
@@ -303,11 +305,10 @@ impl Keeper {
         Some(self.record_of(host)?.client_address.as_str()).filter(|it| !it.is_empty())
     }
 
-    /// Returns the address of a host for other hosts, if its program takes their calls there.
+    /// Returns the address of a host for the calls of other hosts.
     #[doc(hidden)]
     pub fn address_for_calls(&self, host: NodeId) -> Option<&str> {
-        let takes_calls = self.catalog.is_upgraded || self.heard.is_current(host);
-        takes_calls.then_some(self.record_of(host)?.address.as_str())
+        Some(&self.record_of(host)?.address)
     }
 
     fn record_of(&self, host: NodeId) -> Option<&HostRecord> {
@@ -404,14 +405,6 @@ impl Keeper {
         self.heard.silent_for(host)
     }
 
-    /// Returns `true` if all hosts of the cluster were last heard with this version.
-    #[doc(hidden)]
-    pub fn all_hosts_are_current(&self) -> bool {
-        self.catalog
-            .members()
-            .all(|(id, _)| self.heard.is_current(id))
-    }
-
     /// Returns the [health](Keeper::health). It is computed only if something has changed, and stays
     /// the same `Arc` while it is equal.
     #[doc(hidden)]
@@ -431,6 +424,7 @@ impl Keeper {
         let outsiders = self.joining.outsiders.values();
         let addresses = outsiders.map(|(_, report)| (report.id, report.record.address.as_str()));
         view.outsiders = addresses.collect();
+        view.too_old = self.refusals.too_old();
         Health::since(&view, former)
     }
 

@@ -8,9 +8,10 @@ use super::Keeper;
 use super::round::Round;
 use crate::catalog::{CopyId, LogId};
 use crate::driver::{CopyState, LogState};
-use crate::report::{CopyReport, Notes, Pace, Progress, Report, Usage};
+use crate::report::{Archived, CopyReport, Notes, Pace, Progress, Report, Usage};
+use crate::trouble::{Trouble, Troubles};
 use crate::view::thresholds::{STALL, WITHOUT_QUORUM};
-use crate::view::{Archived, Blame, Excuse, Trouble, Troubles};
+use crate::view::{Blame, Excuse};
 
 /// Time over which the rate of commands is measured.
 const RATE_PERIOD: Duration = Duration::from_secs(5);
@@ -145,8 +146,9 @@ impl Keeper {
                 continue;
             };
             let mut notes = report.copies.values().map(|copy| copy.notes.archive);
-            match report.details.as_ref().and_then(|details| details.archive) {
+            match report.details.archive {
                 Some(settings) => longest = longest.max(settings.keep),
+                // Release 0.1.4 is not refused, and uploads without telling its setting.
                 None if notes.any(|note| note.0.is_some()) => return None,
                 None => {}
             }
@@ -160,7 +162,7 @@ impl Keeper {
     pub fn hosts_know_archive_format(&self, format: u8, hears_all: bool) -> bool {
         let is_older = |report: &Report| {
             let mut notes = report.copies.values().map(|copy| copy.notes.archive);
-            match report.details.as_ref().and_then(|details| details.archive) {
+            match report.details.archive {
                 Some(settings) => settings.format < format,
                 None => !report.is_confirmed || notes.any(|note| note.0.is_some()),
             }
@@ -184,9 +186,7 @@ impl Keeper {
             .filter(|host| self.catalog.is_on(log, *host))
             .all(|host| {
                 self.heard.report(host).is_some_and(|report| {
-                    let details = report.details.as_ref();
-                    report.serial >= serial
-                        && details.is_some_and(|details| details.archive.is_some())
+                    report.serial >= serial && report.details.archive.is_some()
                 })
             })
     }

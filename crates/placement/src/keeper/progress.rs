@@ -11,14 +11,14 @@ use quorate_core::{Instant, NodeId, Position, WriteAck};
 use quorate_engine::Unsaved;
 
 use super::Keeper;
-use super::copies::Kept;
+use super::kept::Kept;
 use super::round::Round;
 use crate::catalog::CopyId;
 use crate::driver::{CopyState, Local, LogState};
 use crate::report::{CommitIndex, Lead, Pace, Progress, Stall};
 use crate::view::thresholds::{SILENCE, STALL};
 
-/// Reason for a stall, in the words that older hosts show.
+/// Reason for a stall that comes from the disk.
 const DISK_HANGS: &str = "its disk hangs";
 
 /// Knowledge of a copy about the leader of its log.
@@ -153,7 +153,7 @@ impl Tracker {
     }
 }
 
-/// Returns the reason for which a state cannot be used or saved, in the words that older hosts show.
+/// Returns the reason for which a state cannot be used or saved.
 fn failure_of(state: &LogState) -> Option<&'static str> {
     let copy = &state.copy;
     if copy.differs_since.is_some() {
@@ -323,10 +323,7 @@ impl Keeper {
             .leader
             .map(|host| (host, self.heard.copy(host, id)));
         match leading {
-            // Older hosts tell no commit index, and the oldest send no reports.
-            Some((_, Some(report))) if report.progress.is_none() => {
-                return Leader::Committed(known);
-            }
+            // The entries of a leader may arrive although its reports do not.
             Some((host, None)) if self.heard.silent_for(host) >= SILENCE => {
                 return Leader::Committed(known);
             }

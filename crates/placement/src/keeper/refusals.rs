@@ -1,4 +1,6 @@
-//! Hosts of another cluster that call this one. Both sides report why they do not meet.
+//! Hosts that this one refuses: those of another cluster, and those whose release is too old.
+//!
+//! Two clusters both report why they do not meet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,6 +11,7 @@ use crate::catalog::Catalog;
 use crate::driver::{Action, Local};
 use crate::report::{Identity, Message, Report, hash_name};
 use crate::view::thresholds::SILENCE;
+use crate::view::{Cause, Hosts, Level, Subject};
 
 /// Largest number of refusals in a report.
 const REPORTED_MAX: usize = 8;
@@ -30,6 +33,8 @@ struct Foreign {
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
     hosts: BTreeMap<NodeId, Foreign>,
+    /// Hosts whose release is too old, with the time of their last report within [`SILENCE`].
+    too_old: BTreeMap<NodeId, Instant>,
     /// `true` while this host is alone in its cluster, and a member of another one that calls it.
     /// An operator will have to give up the writes of one of them.
     pub(super) is_superseded: bool,
@@ -86,10 +91,28 @@ impl Keeper {
         true
     }
 
+    /// Notes a host whose report is [too old](Report::is_too_old). That host counts as silent.
+    pub(super) fn refuse_old_host(&mut self, now: Instant, host: NodeId, report: &Report) {
+        // An empty seed must not found a second cluster beside that of the old host.
+        self.joining.knows_of_a_cluster |= report.cluster.is_some();
+        let too_old = &mut self.refusals.too_old;
+        if too_old.len() >= Catalog::HOSTS_MAX && !too_old.contains_key(&host) {
+            return;
+        }
+        if too_old.insert(host, now).is_none() {
+            let cause = Cause::OlderRelease(Hosts(vec![host]));
+            let finding = self
+                .look()
+                .finding(Subject::Cluster, cause, Level::Degraded);
+            tracing::warn!("{finding}");
+        }
+    }
+
     /// Forgets the refusals that are over, and decides whether the logs of this host may serve.
     pub(super) fn review_refusals(&mut self) {
         let now = self.now();
         let is_recent = |time| now.since(time) < SILENCE;
+        self.refusals.too_old.retain(|_, time| is_recent(*time));
         // A stray host must not stop a cluster of several.
         let is_alone = self.catalog.hosts.keys().eq([&self.id()]);
         let hosts = &mut self.refusals.hosts;
@@ -116,6 +139,11 @@ impl Keeper {
 }
 
 impl Refusals {
+    /// Returns the hosts whose release is too old.
+    pub(super) fn too_old(&self) -> Vec<NodeId> {
+        self.too_old.keys().copied().collect()
+    }
+
     fn note(&mut self, id: NodeId, mut host: Foreign) {
         let known = self.hosts.get(&id);
         if known.is_none() && self.hosts.len() >= Catalog::HOSTS_MAX {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_core::{Instant, NodeId, Position, Protocol, TypedStateMachine};
 
 use super::Keeper;
-use super::copies::Kept;
+use super::kept::Kept;
 use super::round::Round;
 use crate::catalog::{Catalog, CopyId, HostState};
 use crate::driver::{Action, CopyState, Local};
@@ -54,12 +54,16 @@ impl Keeper {
     pub fn receive(&mut self, now: Instant, from: NodeId, message: &[u8]) {
         let message = self.decode(from, message);
         match message.filter(|message| !self.refuses(now, from, message)) {
+            Some(Message::Report(_, theirs)) if theirs.is_too_old() => {
+                self.refuse_old_host(now, from, &theirs);
+            }
             Some(Message::Report(number, theirs)) if theirs.id == from => {
                 if self.on_report(now, number, &theirs, true) {
                     self.relay(number, theirs);
                 }
             }
-            Some(Message::Relay(number, theirs)) => {
+            // An old host cuts short what it passes on, so this says nothing about the third host.
+            Some(Message::Relay(number, theirs)) if !theirs.is_too_old() => {
                 self.on_report(now, number, &theirs, false);
             }
             Some(Message::Call(call)) => self.on_call(from, call),
@@ -72,7 +76,7 @@ impl Keeper {
                     self.later = Some((serial, copies));
                 }
             }
-            Some(Message::Report(..) | Message::Refusal(_)) | None => {}
+            Some(Message::Report(..) | Message::Relay(..) | Message::Refusal(_)) | None => {}
         }
     }
 
@@ -307,7 +311,7 @@ impl Keeper {
                 .any(|it| it.is_full || it.is_exhausted),
             kinds: self.settings.kinds.clone(),
             copies: BTreeMap::new(),
-            details: Some(Details {
+            details: Details {
                 phase: self.phase,
                 hints: hints.collect(),
                 noted_stops: self.noted_stops(),
@@ -316,10 +320,10 @@ impl Keeper {
                 versions: self.settings.versions.clone(),
                 timing: self.settings.timing,
                 last_log: self.catalog.last_log,
-                catalog_version: Some(Catalog::VERSION),
+                catalog_version: Catalog::VERSION,
                 archive: self.settings.archive,
                 release: self.settings.release.clone(),
-            }),
+            },
         }
     }
 
@@ -384,7 +388,7 @@ impl Keeper {
             orphan: state
                 .filter(|_| kept.is_orphan(self.now()))
                 .map(|it| it.status.last),
-            progress: Some(kept.progress.clone()),
+            progress: kept.progress.clone(),
         }
     }
 }

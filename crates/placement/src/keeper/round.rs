@@ -15,11 +15,10 @@ use quorate_core::{
 };
 
 use super::Keeper;
-use super::copies::Kept;
-use crate::catalog::{Catalog, CopyId, Log};
+use crate::catalog::{Catalog, CopyId};
 use crate::driver::{CopyState, Local};
-use crate::report::{Pace, Phase};
-use crate::view::Trouble;
+use crate::report::Phase;
+use crate::trouble::Trouble;
 use crate::view::thresholds::{LINK_CUT, SILENCE};
 
 /// Longest time between two turns that look at all copies.
@@ -56,6 +55,7 @@ struct Surroundings {
     is_confirmed: bool,
     is_informed: bool,
     is_superseded: bool,
+    too_old: Vec<NodeId>,
     disk_hangs: bool,
     hosts: Vec<Contact>,
 }
@@ -113,23 +113,6 @@ impl Glance {
             sealing: facts.sealing,
             archive: archive.map(|archive| (archive.position, archive.time, archive.behind)),
         })
-    }
-}
-
-impl Kept {
-    /// Returns `true` if the turn has found nothing to do for the copy, and it is live.
-    fn is_well(&self, log: Option<&Log>) -> bool {
-        let progress = &self.progress;
-        let is_in_place = |log: &Log| {
-            log.change.is_none() && log.leaving.is_empty() && log.wanted_policy.is_none()
-        };
-        !(self.is_busy || self.has_work)
-            && self.is_whole
-            && self.failed_since.is_none()
-            && self.orphan_since.is_none()
-            && (progress.serves && progress.applies && progress.pace == Pace::Live)
-            && self.noted.notes.troubles.0.is_empty()
-            && log.is_none_or(is_in_place)
     }
 }
 
@@ -264,6 +247,7 @@ impl Keeper {
             is_confirmed: self.is_confirmed(),
             is_informed: self.is_informed,
             is_superseded: self.refusals.is_superseded,
+            too_old: self.refusals.too_old(),
             disk_hangs: self.waits_for_disk(CopyId::CATALOG),
             hosts: hosts.collect(),
         }

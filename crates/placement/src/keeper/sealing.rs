@@ -56,7 +56,7 @@ impl Keeper {
     fn lacks_only_proofs(&self, id: CopyId, log: &Log) -> bool {
         let report = |host: &NodeId| self.heard.copy(*host, id);
         let is_able = |host: &NodeId| {
-            let sealing = report(host).and_then(|report| report.progress.as_ref()?.sealing);
+            let sealing = report(host).and_then(|report| report.progress.sealing);
             self.heard.is_live(*host, id)
                 && sealing.is_some_and(|sealing| sealing.step != SealStep::Impossible)
         };

@@ -140,9 +140,7 @@ impl Keeper {
     }
 
     fn has_noted_stop(&self, report: &Report) -> bool {
-        // An older host never says so.
-        let details = report.details.as_ref();
-        details.is_none_or(|details| details.noted_stops.contains(&self.id()))
+        report.details.noted_stops.contains(&self.id())
     }
 
     /// Returns the hosts to which a lead is on its way.

@@ -66,16 +66,21 @@ fn stored() -> CopyState {
 
 /// Returns the report of host 2, whose copy is in this condition.
 fn report(condition: Condition) -> Report {
-    let copy = CopyReport {
-        condition,
-        ..CopyReport::default()
-    };
     Report {
         id: NodeId(2),
         cluster: Some(CLUSTER),
         is_confirmed: true,
-        copies: [(COPY, copy)].into(),
+        copies: [(COPY, CopyReport::assumed(condition))].into(),
+        details: details(),
         ..Report::default()
+    }
+}
+
+/// Returns the details of a host of this release.
+fn details() -> Details {
+    Details {
+        catalog_version: 3,
+        ..Details::default()
     }
 }
 
@@ -581,11 +586,10 @@ fn a_host_founds_some_logs_at_once_in_their_order_and_passes_those_that_hang() {
     assert_eq!(opened(&mut bench, 3), upto(130));
 }
 
-/// Returns the report of host 2 as this version sends it.
+/// Returns the report of host 2 with the progress of its copy.
 fn current(condition: Condition, progress: Progress) -> Report {
     let mut report = report(condition);
-    report.details = Some(Details::default());
-    report.copies.entry(COPY).or_default().progress = Some(progress);
+    report.copies.entry(COPY).or_default().progress = progress;
     report
 }
 
@@ -746,7 +750,6 @@ fn nothing_expires_in_the_archive_until_each_host_had_time_to_tell_its_setting()
 
     // Release 0.1.4 tells only of its uploads.
     let mut older = report(Condition::Whole);
-    older.details = Some(Details::default());
     older.copies.entry(COPY).or_default().notes.archive.0 = Some(crate::Archived::default());
     assert!(bench.keeper.hosts_know_archive_format(2, false));
     bench.report = Some(older);

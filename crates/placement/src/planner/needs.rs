@@ -5,7 +5,8 @@ use std::fmt;
 use quorate_core::{NodeId, WriteAck};
 
 use crate::catalog::{CopyId, HostState, Log, sorted};
-use crate::view::{Cause, Failures, Loads, Remedy, Standing, Unmet, View};
+use crate::report::Standing;
+use crate::view::{Cause, Failures, Loads, Remedy, Unmet, View};
 
 /// Something that a cluster sees to for each log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -141,7 +142,7 @@ impl Case<'_> {
     }
 
     pub(super) fn standing(&self, host: NodeId) -> Standing {
-        self.view.standing(host, self.copy, self.log)
+        self.view.heard.standing(host, self.copy)
     }
 
     fn without(&self, host: NodeId) -> Vec<NodeId> {
@@ -218,7 +219,7 @@ impl Case<'_> {
             return Some(Goal::Copies.unmet(Cause::Dead(host)));
         }
         let is_due = view.is_overdue(host, self.copy) && self.would_replacing_help(host);
-        is_due.then(|| Goal::Copies.unmet(view.explain(host, self.copy, self.log)))
+        is_due.then(|| Goal::Copies.unmet(view.explain(host, self.copy)))
     }
 
     /// Returns `false` if all copies are stalled, so that a new one would stall in the same way.
@@ -370,7 +371,7 @@ impl Case<'_> {
         else {
             return Need::Nothing;
         };
-        let unmet = Goal::Copies.unmet(view.explain(host, self.copy, self.log));
+        let unmet = Goal::Copies.unmet(view.explain(host, self.copy));
         Need::Wait(unmet.with(match (standing, self.replacement(host)) {
             (Standing::Silent, remedy) => remedy,
             (Standing::Stalled, Some(Remedy::ReplacesHost(time))) => {

@@ -5,7 +5,8 @@ use quorate_core::NodeId;
 use super::needs::Case;
 use super::{Goal, Need, Plan};
 use crate::catalog::{CopyId, Log, Order};
-use crate::view::{Cause, Failures, Loads, Remedy, Standing, View};
+use crate::report::Standing;
+use crate::view::{Cause, Failures, Loads, Remedy, View};
 
 /// Orders the next step for the read copies of each log, as far as the moves leave room for that.
 pub(super) fn place(view: &View<'_>, plan: &mut Plan<'_>) {
@@ -16,7 +17,7 @@ pub(super) fn place(view: &View<'_>, plan: &mut Plan<'_>) {
     for (id, log) in logs.clone() {
         let copy = CopyId::new(id, log.birth);
         for host in &log.readers {
-            if view.standing(*host, copy, log) == Standing::CatchingUp {
+            if view.heard.standing(*host, copy) == Standing::CatchingUp {
                 plan.occupy(view, id, &[*host], true);
             }
         }
@@ -135,7 +136,7 @@ impl Case<'_> {
         }
         late.map_or(Need::Nothing, |host| {
             let view = self.view;
-            let unmet = Goal::ReadCopies.unmet(view.explain(*host, self.copy, self.log));
+            let unmet = Goal::ReadCopies.unmet(view.explain(*host, self.copy));
             let is_braked = view.catalog.is_managed
                 && view.is_braked()
                 && self.standing(*host) == Standing::Silent;

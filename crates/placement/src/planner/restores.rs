@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use quorate_core::Instant;
 
 use crate::catalog::{CopyId, Log, LogId, Order};
-use crate::report::Condition;
+use crate::report::{Condition, Standing};
+use crate::view::View;
 use crate::view::thresholds::SILENCE;
-use crate::view::{Standing, View};
 
 /// Restores that cannot go on at present, and since when.
 #[derive(Debug)]
@@ -67,7 +67,10 @@ pub(super) fn may_release(view: &View<'_>, id: LogId, log: &Log) -> bool {
     let has_majority = 2 * view.live(copy, log) > log.hosts.len().max(log.copies.into());
     // The former log is deleted for this one, so each copy has to show that it works. A silent host
     // cannot, and may be the reason for the restore.
-    let mut standings = log.hosts.iter().map(|host| view.standing(*host, copy, log));
+    let mut standings = log
+        .hosts
+        .iter()
+        .map(|host| view.heard.standing(*host, copy));
     let is_proven = standings.all(|standing| matches!(standing, Standing::Live | Standing::Silent));
     has_majority && (is_proven || log.replaces.is_none())
 }

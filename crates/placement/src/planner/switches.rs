@@ -4,8 +4,8 @@ use quorate_core::NodeId;
 
 use super::{Need, Plan};
 use crate::catalog::{CopyId, Log, Order, Succession};
-use crate::report::{SealStep, StoredSeal};
-use crate::view::{Failures, Standing, View};
+use crate::report::{SealStep, Standing, StoredSeal};
+use crate::view::{Failures, View};
 
 /// Number of logs that are sealed at once. More would lengthen each other's pauses. Seals
 /// that are stuck count, too, so that one cause cannot stop all logs.
@@ -39,7 +39,7 @@ pub(super) fn seal(view: &View<'_>, plan: &mut Plan<'_>) {
 }
 
 fn may_need_move(view: &View<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> bool {
-    let is_down = |host: &NodeId| view.standing(*host, copy, log) >= Standing::Stalled;
+    let is_down = |host: &NodeId| view.heard.standing(*host, copy) >= Standing::Stalled;
     !log.may_be_sealed()
         || log.hosts.iter().any(is_down)
         || matches!(
@@ -76,9 +76,9 @@ impl View<'_> {
         if let Some(host) = log
             .hosts
             .iter()
-            .find(|host| self.standing(**host, copy, log) != Standing::Live)
+            .find(|host| self.heard.standing(**host, copy) != Standing::Live)
         {
-            return Err(self.explain(*host, copy, log).what());
+            return Err(self.explain(*host, copy).what());
         }
         for &host in &log.hosts {
             let why = match self.seal_step(host, copy, log) {
@@ -97,7 +97,7 @@ impl View<'_> {
 
     /// Returns the step of a copy that counts in the present generation of its log.
     fn seal_step(&self, host: NodeId, copy: CopyId, log: &Log) -> Option<SealStep> {
-        let sealing = self.heard.copy(host, copy)?.progress.as_ref()?.sealing?;
+        let sealing = self.heard.copy(host, copy)?.progress.sealing?;
         (sealing.generation == log.generation_number()).then_some(sealing.step)
     }
 
@@ -115,7 +115,7 @@ impl View<'_> {
         let leader = self
             .lead(copy, log)
             .and_then(|(host, _)| self.heard.copy(host, copy));
-        let sealing = leader.and_then(|report| report.progress.as_ref()?.sealing);
+        let sealing = leader.and_then(|report| report.progress.sealing);
         sealing.is_some_and(|sealing| sealing.is_late)
     }
 

@@ -65,10 +65,9 @@ impl Bench {
         let logs = self.catalog.all_logs().zip(&self.sizes);
         let own = logs.filter(|((_, log), _)| log.hosts == [id]);
         let whole = |mebibytes| CopyReport {
-            condition: Condition::Whole,
             leads: true,
             mebibytes,
-            ..CopyReport::default()
+            ..CopyReport::assumed(Condition::Whole)
         };
         Report {
             id,
@@ -239,7 +238,7 @@ fn attempts_take_turns_among_hosts_and_wait_twice_as_long_up_to_a_minute() {
 
 impl Bench {
     /// Returns the orders of one plan, in which only these reports are heard.
-    fn orders(&mut self, reports: &[Report], members: &Configuration) -> Vec<Order> {
+    fn all_orders(&mut self, reports: &[Report], members: &Configuration) -> Vec<Order> {
         let settings = Settings::new(NodeId(1), HostRecord::default(), BTreeMap::new());
         let end = self.millis + 20_000;
         let mut orders = Vec::new();
@@ -255,6 +254,13 @@ impl Bench {
             orders.clear();
             (self.planner).plan(&view, members, Timestamp::ZERO, &mut orders);
         }
+        orders
+    }
+
+    /// Returns the same without the orders that upgrade the catalog.
+    fn orders(&mut self, reports: &[Report], members: &Configuration) -> Vec<Order> {
+        let mut orders = self.all_orders(reports, members);
+        orders.retain(|order| !matches!(order, Order::Upgrade | Order::RememberPolicies));
         orders
     }
 
@@ -320,7 +326,9 @@ fn a_copy_is_replaced_only_once_its_failure_lasts_and_not_at_the_level_all() {
             (1, Condition::Whole),
             (2, Condition::Failed { why, is_lasting }),
         ] {
-            reports[at].copies.entry(copy).or_default().condition = condition;
+            reports[at]
+                .copies
+                .insert(copy, CopyReport::assumed(condition));
         }
         for report in &mut reports {
             report.serial = bench.catalog.serial;

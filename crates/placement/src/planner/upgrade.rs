@@ -3,22 +3,22 @@
 use quorate_core::Configuration;
 
 use crate::catalog::Order;
-use crate::report::Report;
 use crate::view::View;
 
-/// Puts the latest version of the catalog in force that all hosts know. `members` are those of the
-/// catalog's log, which has its founders before the catalog lists them.
+/// Puts the latest version of the catalog in force once all hosts are heard. `members` are those of
+/// the catalog's log, which has its founders before the catalog lists them.
 pub(super) fn switch_catalog(view: &View<'_>, members: &Configuration, orders: &mut Vec<Order>) {
     let logged = members.members().iter().map(|member| member.id);
-    let hosts = view.catalog.members().map(|(id, _)| id).chain(logged);
-    // A silent host may be on its way back to an older program.
-    let version_of = |id| view.heard.report(id).map_or(1, Report::catalog_version);
-    let known = hosts.map(version_of).min().unwrap_or(1);
-    if known >= 2 && !view.catalog.is_upgraded {
+    let mut hosts = view.catalog.members().map(|(id, _)| id).chain(logged);
+    // A host whose release cannot read the new version is refused, and so looks silent.
+    if !hosts.all(|host| view.heard.report(host).is_some()) {
+        return;
+    }
+    if !view.catalog.is_upgraded {
         orders.push(Order::Upgrade);
     }
     // A program that embeds the catalog has formats of its own, and finds no log by its policy.
-    if known >= 3 && !view.catalog.remembers_policies && !view.settings.is_embedded {
+    if !view.catalog.remembers_policies && !view.settings.is_embedded {
         orders.push(Order::RememberPolicies);
     }
 }

@@ -5,10 +5,10 @@
 
 use quorate_core::NodeId;
 
-use super::{Standing, Trouble};
 use crate::catalog::{CopyId, Log};
 use crate::heard::Heard;
-use crate::report::CopyReport;
+use crate::report::{CopyReport, Standing};
+use crate::trouble::Trouble;
 
 /// Verdict of the other copies on the fault of one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use quorate_core::{NodeId, Policy};
 
-use super::{CommandLine, Trouble};
+use super::CommandLine;
+use crate::trouble::Trouble;
 use crate::{Goal, LogId};
 
 /// Something that an operator should know. It prints as what is wrong, with the next step.
@@ -198,7 +199,6 @@ pub enum Cause {
         host: NodeId,
         leader: NodeId,
     },
-    CatalogTooNew(NodeId),
     OlderCatalog {
         host: NodeId,
         later: NodeId,
@@ -226,6 +226,7 @@ pub enum Cause {
         kind: String,
         version: u16,
     },
+    /// These hosts are refused, because their release is too old.
     OlderRelease(Hosts),
     SettingsDiffer(String),
     NoLeases {

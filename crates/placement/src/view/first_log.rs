@@ -1,4 +1,4 @@
-//! The reports of a server whose cluster has no catalog, or has hosts that run no keeper.
+//! The reports of a server whose cluster has no catalog, or an inherited one.
 //!
 //! Only the leader of a log hears all its members. So each member of the first log tells the others
 //! a short report, whenever that changes. It holds for as long as their connection does.
@@ -10,13 +10,14 @@ use std::time::Duration;
 use quorate_core::{Configuration, Instant, NodeId, Policy, Position};
 use serde::{Deserialize, Serialize};
 
+use super::View;
 use super::thresholds::SILENCE;
-use super::{Trouble, Troubles, View};
 use crate::heard::Heard;
 use crate::keeper::{Meter, Tracker};
 use crate::report::{
     Condition, CopyReport, Details, Lead, Notes, Pace, Phase, Progress, Report, Stall, Usage,
 };
+use crate::trouble::{Trouble, Troubles};
 use crate::{
     Catalog, CopyId, Health, HostEntry, HostRecord, HostState, LogState, Settings, Standing,
 };
@@ -37,7 +38,7 @@ pub struct MemberReport {
     misses: Vec<NodeId>,
     /// Members that lack entries which it has long committed as their leader.
     behind: Vec<NodeId>,
-    /// They travel behind the rest. Older members tell none.
+    /// They travel behind the rest.
     #[serde(skip)]
     troubles: Troubles,
 }
@@ -94,7 +95,7 @@ pub struct FirstLog {
     pub is_stopping: bool,
     /// Descriptions of the handshakes that keep failing.
     pub refusals: Vec<String>,
-    /// Members that are connected to this one, with their reports. Older programs tell none.
+    /// Members that are connected to this one, with their reports once those have arrived.
     pub linked: BTreeMap<NodeId, Option<MemberReport>>,
 }
 
@@ -108,7 +109,7 @@ pub struct FirstLogTracker {
 impl FirstLogTracker {
     /// Returns the report of this host, and the health of the cluster.
     ///
-    /// `inherited` is the catalog of older hosts, if there is one.
+    /// `inherited` is the catalog of an older release, until the keepers have taken it over.
     pub fn update(
         &mut self,
         now: Instant,
@@ -213,7 +214,7 @@ impl FirstLog {
         report.is_none_or(|report| !report.misses.contains(&other))
     }
 
-    /// Returns a catalog whose hosts are the members, with the logs of older hosts.
+    /// Returns a catalog whose hosts are the members, with the logs of an inherited catalog.
     fn catalog(&self, inherited: Option<&Catalog>) -> Catalog {
         let host = Arc::new(HostEntry {
             record: HostRecord::default(),
@@ -230,10 +231,7 @@ impl FirstLog {
     fn as_of_keeper(&self, host: NodeId, catalog: &Catalog, usage: Usage) -> Report {
         let first = self.copy(host, usage);
         // Nothing is known of its other copies but this connection.
-        let whole = CopyReport {
-            condition: Condition::Whole,
-            ..CopyReport::default()
-        };
+        let whole = CopyReport::assumed(Condition::Whole);
         let others = catalog
             .all_logs()
             .filter(|(_, log)| log.hosts.contains(&host));
@@ -248,7 +246,7 @@ impl FirstLog {
                 .collect(),
             is_full: first.notes.troubles.0.iter().any(Trouble::lacks_room),
             copies: others.chain([(CopyId::CATALOG, first)]).collect(),
-            details: Some(Details {
+            details: Details {
                 phase: if is_stopping {
                     Phase::Stopping
                 } else {
@@ -261,7 +259,7 @@ impl FirstLog {
                     .cloned()
                     .collect(),
                 ..Details::default()
-            }),
+            },
             ..Report::default()
         }
     }
@@ -306,7 +304,7 @@ impl FirstLog {
             },
             leads,
             votes_at: Position(1),
-            progress: Some(progress),
+            progress,
             notes: Notes {
                 troubles,
                 usage,
@@ -405,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_of_older_hosts_is_judged_by_their_links_also_during_a_move() {
+    fn an_inherited_log_is_judged_by_the_links_of_its_hosts_also_during_a_move() {
         use crate::{LogId, LogSpec, Order};
         let copy = CopyId::new(LogId::new(1), 0);
         let log = [

@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::time::Duration;
 
-use quorate_core::{NodeId, Policy, Position, Timestamp};
-use serde::{Deserialize, Serialize};
+use quorate_core::{NodeId, Policy};
+use serde::Serialize;
 
-use super::{CopyHealth, Finding, Trouble, json};
+use super::{CopyHealth, Finding, json};
 use crate::catalog::{HostState, LogId};
 use crate::planner::{Goal, UnmetGoal};
+use crate::report::Archived;
+use crate::trouble::Trouble;
 
 /// Health of a cluster, as one host sees it. It needs no quorum, and is up to 3 s old.
 ///
@@ -115,18 +116,6 @@ pub struct LogHealth {
     /// Its voters, and during a joint change also the former ones.
     #[serde(skip)]
     pub(crate) voters: Vec<Vec<NodeId>>,
-}
-
-/// Part of a log that is in its archive, as its leader has last reported it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Archived {
-    /// Log index up to which all writes can be restored. Zero until a new leader has caught up.
-    pub position: Position,
-    /// Log time of that entry.
-    pub time: Timestamp,
-    /// Age of the oldest write that the leader has not uploaded. Zero if there is none.
-    pub behind: Duration,
 }
 
 /// Health of one host.

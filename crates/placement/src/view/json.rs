@@ -6,7 +6,8 @@ use quorate_core::NodeId;
 use serde::ser::SerializeStruct;
 use serde::{Serialize, Serializer};
 
-use super::{Archived, Finding, Health, Standing};
+use super::{Finding, Health};
+use crate::report::{Archived, Standing};
 
 impl Serialize for Health {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

@@ -4,13 +4,14 @@ use std::cmp::Reverse;
 use std::collections::hash_map::{Entry, HashMap};
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::{NodeId, Policy, RoleKind, TypedStateMachine};
+use quorate_core::{NodeId, Policy, RoleKind};
 
 use super::finding::Reader;
-use super::{Cause, Finding, Health, HostHealth, Hosts, Level, LogHealth, Subject, Trouble, View};
+use super::{Cause, Finding, Health, HostHealth, Hosts, Level, LogHealth, Subject, View};
 use crate::catalog::{CopyId, Log, LogId};
 use crate::planner::Plan;
-use crate::report::{Condition, Pace, Report, Stall};
+use crate::report::{Pace, Report, Stall};
+use crate::trouble::Trouble;
 use crate::{HostEntry, HostState, LogState};
 
 /// Earlier health of a cluster whose hosts and catalog are still the same.
@@ -133,7 +134,7 @@ impl View<'_> {
         let report = self.heard.report(id);
         let logs = self.catalog.all_logs();
         let own = logs.filter(|(_, log)| log.hosts.contains(&id) || log.readers.contains(&id));
-        let details = report.and_then(|report| report.details.as_ref());
+        let details = report.map(|report| &report.details);
         HostHealth {
             id,
             address: host.record.address.clone(),
@@ -173,7 +174,11 @@ impl View<'_> {
         if let Some(cause) = self.waits_for {
             add(self.settings.id, cause.clone());
         }
-        let problems = self.refusals().chain(self.outdated_programs());
+        let problems = Hosts::some(self.too_old.clone())
+            .map(Cause::OlderRelease)
+            .into_iter()
+            .chain(self.refusals())
+            .chain(self.outdated_programs());
         all.extend(problems.map(|cause| self.finding(Subject::Cluster, cause, Level::Degraded)));
         if self.has_keepers {
             let notes = self
@@ -214,7 +219,7 @@ impl View<'_> {
     /// Returns `true` if a host cannot delete a copy, because that hangs in a command.
     fn runs_dropped_log(&self, report: &Report) -> bool {
         report.copies.iter().any(|(id, copy)| {
-            copy.pace() == Some(&Pace::Stalled(Stall::Hangs))
+            *copy.pace() == Pace::Stalled(Stall::Hangs)
                 && (LogId::new(1)..=self.catalog.last_log).contains(&id.log)
                 && !self.catalog.logs.contains_key(&id.log)
         })
@@ -224,13 +229,8 @@ impl View<'_> {
     /// host without a vote.
     fn lack_of_catalog(&self, report: &Report) -> Option<Cause> {
         let host = report.id;
-        let copy = report.copies.get(&CopyId::CATALOG);
-        let has_failed =
-            copy.is_some_and(|copy| matches!(copy.condition, Condition::Failed { .. }));
         if !self.has_keepers {
             return None;
-        } else if has_failed && report.catalog_version() < self.catalog.version_in_force() {
-            return Some(Cause::CatalogTooNew(host));
         } else if self.heard.is_in_crash_loop(host, CopyId::CATALOG) {
             return Some(Cause::Copy(host, Trouble::CrashLoop));
         } else if self.heard.is_deaf(host) {
@@ -244,7 +244,7 @@ impl View<'_> {
     fn refusals(&self) -> impl Iterator<Item = Cause> {
         let mut reporters = BTreeMap::<_, Vec<_>>::new();
         for report in self.heard.reports() {
-            for why in report.details.iter().flat_map(|details| &details.refusals) {
+            for why in &report.details.refusals {
                 reporters.entry(why.clone()).or_default().push(report.id);
             }
         }
@@ -255,7 +255,7 @@ impl View<'_> {
     }
 }
 
-/// Says whether the disk or the memory of a host is full. An older host does not tell which.
+/// Says whether the disk or the memory of a host is full.
 fn lack_of_room(report: &Report) -> Vec<Cause> {
     if !report.is_full {
         return Vec::new();

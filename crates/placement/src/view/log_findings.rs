@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 
 use quorate_core::NodeId;
 
-use super::{
-    Cause, Finding, Hosts, Level, LogHealth, Remedy, Standing, Step, Trouble, Unmet, View,
-};
+use super::{Cause, Finding, Hosts, Level, LogHealth, Remedy, Step, Unmet, View};
 use crate::catalog::{ChangeState, CopyId, HostState, Log, sorted};
 use crate::planner::{Goal, Need, Plan};
-use crate::report::{Condition, CopyReport, Report};
+use crate::report::{Condition, CopyReport, Report, Standing};
+use crate::trouble::Trouble;
 
 impl LogHealth {
     pub(super) fn of(
@@ -27,7 +26,7 @@ impl LogHealth {
         let hosts = sorted(view.hosts_of(log).chain(others.copied()));
         let copies: Vec<_> = hosts
             .into_iter()
-            .map(|host| view.copy_health(host, copy, log))
+            .map(|host| view.copy_health(host, copy))
             .collect();
         let outage = view.outage(plan, copy, log, &copies);
         let change = view.catalog.change_of(log).map(|(_, change)| change);
@@ -272,8 +271,8 @@ impl Case<'_> {
                 continue;
             };
             let lead = report.lead().filter(|_| self.health.leader == Some(host));
-            // Older hosts tell only these.
-            let of_all_releases = [
+            // These follow from the condition and the lead, and need not be among its notes.
+            let derived = [
                 report
                     .fault()
                     .filter(|_| copy == CopyId::CATALOG || report.has_halted()),
@@ -282,11 +281,7 @@ impl Case<'_> {
                 lead.and_then(|lead| lead.slows_writes_for)
                     .map(|laggard| Trouble::SlowsWrites { laggard }),
             ];
-            for trouble in of_all_releases
-                .iter()
-                .flatten()
-                .chain(&report.notes.troubles.0)
-            {
+            for trouble in derived.iter().flatten().chain(&report.notes.troubles.0) {
                 let goal = match trouble {
                     Trouble::BuildChanged { .. }
                     | Trouble::StateDisputed { .. }

@@ -5,12 +5,12 @@
 //! | file | decides |
 //! |---|---|
 //! | `thresholds.rs` | after which time something counts as down |
-//! | `trouble.rs` | which troubles the record of a copy shows |
 //! | `judge.rs`, `log_findings.rs` | the findings of the cluster, and those of each log |
 //! | `blame.rs` | whether a fault is that of a copy or of its log |
 //! | `words.rs` | the words and the next steps for each cause |
 //! | `step.rs` | the words for each step |
 //! | `lines.rs` | the commands of a console that take a step |
+//! | `sentences.rs` | the problems, notes and unmet goals, which repeat the findings as text |
 //! | `json.rs` | the serialized form of the health |
 //! | `standing.rs` | whether a copy is live, catching up, stalled or silent |
 //! | `service.rs` | whether a log takes writes |
@@ -22,7 +22,6 @@
 
 mod availability;
 mod blame;
-mod compat;
 mod finding;
 mod first_log;
 mod health;
@@ -32,6 +31,7 @@ mod lines;
 mod log_findings;
 mod programs;
 mod readiness;
+mod sentences;
 mod service;
 mod standing;
 mod step;
@@ -39,7 +39,6 @@ mod stop;
 #[cfg(test)]
 mod tests;
 pub(crate) mod thresholds;
-mod trouble;
 mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,18 +51,16 @@ pub(crate) use self::blame::Blame;
 pub(crate) use self::finding::Unmet;
 pub use self::finding::{Cause, Finding, Hosts, Level, Loss, Remedy, Subject};
 pub use self::first_log::{FirstLog, FirstLogTracker, MemberReport};
-pub use self::health::{Archived, Health, HostHealth, KindHealth, LogHealth};
+pub use self::health::{Health, HostHealth, KindHealth, LogHealth};
 pub(crate) use self::judge::Former;
 pub use self::lines::CommandLine;
 pub use self::readiness::{CopyReadiness, Excuse, Recovery};
-pub use self::standing::{CopyHealth, Standing};
+pub use self::standing::CopyHealth;
 pub use self::step::Step;
 use self::thresholds::SILENCE;
-pub use self::trouble::Trouble;
-pub(crate) use self::trouble::Troubles;
 use crate::catalog::{Catalog, CopyId, HostState, Log, LogId};
 use crate::heard::Heard;
-use crate::report::{Condition, Report};
+use crate::report::{Condition, Report, Standing};
 use crate::settings::Settings;
 
 /// A number for each host, such as the size of its copies in MiB.
@@ -96,6 +93,8 @@ pub(crate) struct View<'a> {
     pub(crate) waits_for: Option<&'a Cause>,
     /// Addresses of the hosts that call this one, and are no members.
     pub(crate) outsiders: BTreeMap<NodeId, &'a str>,
+    /// Hosts whose reports this one refuses, because their release is too old.
+    pub(crate) too_old: Vec<NodeId>,
 }
 
 impl<'a> View<'a> {
@@ -139,6 +138,7 @@ impl<'a> View<'a> {
             is_empty_host: false,
             waits_for: None,
             outsiders: BTreeMap::new(),
+            too_old: Vec::new(),
         }
     }
 
@@ -227,7 +227,7 @@ impl<'a> View<'a> {
 
     /// Returns the number of the hosts of a log whose copies are live.
     pub(crate) fn live(&self, copy: CopyId, log: &Log) -> usize {
-        let is_live = |host: &&NodeId| self.standing(**host, copy, log) == Standing::Live;
+        let is_live = |host: &&NodeId| self.heard.standing(**host, copy) == Standing::Live;
         log.hosts.iter().filter(is_live).count()
     }
 
@@ -265,8 +265,7 @@ impl<'a> View<'a> {
     /// Returns the hint of the first live copy that gives one.
     pub(crate) fn hint(&self, copy: CopyId, log: &Log) -> Option<u32> {
         log.hosts.iter().find_map(|host| {
-            let details = self.heard.report(*host)?.details.as_ref()?;
-            let hint = *details.hints.get(&copy)?;
+            let hint = *self.heard.report(*host)?.details.hints.get(&copy)?;
             self.heard.is_live(*host, copy).then_some(hint)
         })
     }
@@ -340,12 +339,7 @@ impl<'a> View<'a> {
     /// heard of the new log stop serving the former one if they are cut off.
     pub(crate) fn check_replacement(&self, id: LogId, log: &Log) -> Result<(), String> {
         let former = log.replaces.and_then(|id| self.catalog.logs.get(&id));
-        let knows = |report: &Report| {
-            report
-                .details
-                .as_ref()
-                .is_none_or(|details| details.last_log >= id)
-        };
+        let knows = |report: &Report| report.details.last_log >= id;
         let is_heard = |host| self.heard.report(host).is_some_and(knows);
         former.map_or(Ok(()), |former| {
             self.catalog.check_replaceable(former, is_heard)

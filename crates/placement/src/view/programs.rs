@@ -10,10 +10,7 @@ use crate::report::Report;
 impl Report {
     /// Returns `true` if its program has a kind of machine, but not this version of it.
     pub(crate) fn lacks_version(&self, kind: &str, version: u16) -> bool {
-        let own = self
-            .details
-            .as_ref()
-            .and_then(|details| details.versions.get(kind));
+        let own = self.details.versions.get(kind);
         self.kinds.contains(kind) && own.copied().unwrap_or(0) < version
     }
 }
@@ -36,9 +33,8 @@ impl View<'_> {
     /// Returns the kinds that any running host knows.
     pub(super) fn kinds(&self) -> Vec<KindHealth> {
         let mut latest = BTreeMap::<_, u16>::new();
-        let reports = self.heard.reports();
-        for details in reports.filter_map(|report| report.details.as_ref()) {
-            for (kind, version) in &details.versions {
+        for report in self.heard.reports() {
+            for (kind, version) in &report.details.versions {
                 let known = latest.entry(kind).or_default();
                 *known = (*known).max(*version);
             }
@@ -88,19 +84,10 @@ impl View<'_> {
                 });
             }
         }
-        let older = self
-            .heard
-            .reports()
-            .filter(|report| !self.heard.is_current(report.id));
-        if let Some(hosts) = Hosts::some(older.map(|report| report.id).collect::<Vec<_>>())
-            && !self.settings.is_embedded
-        {
-            notes.push(Cause::OlderRelease(hosts));
-        }
         let mut timings = BTreeMap::<_, Vec<_>>::new();
         let mut without_leases = Vec::new();
         for report in self.heard.reports() {
-            if let Some(timing) = report.details.as_ref().and_then(|details| details.timing) {
+            if let Some(timing) = report.details.timing {
                 timings.entry(timing).or_default().push(report.id);
                 without_leases.extend(timing.lease_drift_ppm.is_none().then_some(report.id));
             }

@@ -4,8 +4,8 @@
 use quorate_core::{Instant, NodeId, Position};
 use quorate_engine::Standing::Admitted;
 
-use super::Trouble;
 use super::thresholds::WITHOUT_QUORUM;
+use crate::trouble::Trouble;
 use crate::{Health, LogId, LogState};
 
 /// Troubles of a copy that leave its host ready.

@@ -18,7 +18,7 @@ pub(super) const fn needed(level: WriteAck, voters: usize) -> usize {
 
 impl View<'_> {
     /// Returns the host that leads a log, also if its copy has failed and does none of the duties
-    /// of a leader. An older host tells nothing further about its lead.
+    /// of a leader.
     pub(crate) fn lead(&self, copy: CopyId, log: &Log) -> Option<(NodeId, Option<&Lead>)> {
         // A host whose copy of the catalog lags, as on a disk that hangs, knows only former voters.
         let members = (copy == CopyId::CATALOG).then(|| self.catalog.members());
@@ -43,7 +43,7 @@ impl View<'_> {
                 .filter(|report| report.stores() && report.votes_at > log.settled)
                 .max_by_key(|report| report.votes_at),
         };
-        match witness.and_then(|report| report.progress.as_ref()) {
+        match witness.map(|report| &report.progress) {
             Some(progress) if !progress.voters.is_empty() => progress.voters.clone(),
             _ => vec![log.hosts.clone()],
         }
@@ -137,8 +137,6 @@ impl View<'_> {
     fn missing_quorum(&self, copy: CopyId, log: &Log) -> Option<Unmet> {
         let lead = self.lead(copy, log);
         let is_moving = log.change.is_some() || !log.leaving.is_empty();
-        // An older leader does not say that it has swapped a voter.
-        let unknown = usize::from(is_moving && matches!(lead, Some((_, None))));
         let follows = |host: &&NodeId| {
             let report = self.heard.copy(**host, copy);
             report.is_some_and(|report| {
@@ -151,7 +149,7 @@ impl View<'_> {
         self.voters(copy, log).iter().find_map(|voters| {
             let needed = needed(log.policy.write_ack, voters.len());
             let present = voters.iter().filter(follows).count();
-            if present + unknown >= needed {
+            if present >= needed {
                 return None;
             }
             let (empty, kept): (Vec<NodeId>, Vec<_>) = voters.iter().partition(is_empty);

@@ -1,39 +1,12 @@
 //! Standing of one copy: live, catching up, stalled or silent.
 
-use std::fmt;
-
 use quorate_core::NodeId;
 use serde::Serialize;
 
-use super::{Cause, Trouble, View};
-use crate::catalog::{CopyId, Log};
-use crate::report::{Condition, CopyReport, Pace, Stall};
-
-/// Use that a copy is to its log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
-pub enum Standing {
-    /// It has applied all that its leader had committed 5 s ago.
-    Live,
-    /// It is behind, and opens, fetches, loads or applies. It is given any time for that.
-    CatchingUp,
-    /// It makes no progress, has halted, cannot store its data, or is in a crash loop.
-    Stalled,
-    /// Its host is not heard.
-    #[default]
-    Silent,
-}
-
-impl fmt::Display for Standing {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Live => "live",
-            Self::CatchingUp => "catching up",
-            Self::Stalled => "stalled",
-            Self::Silent => "silent",
-        })
-    }
-}
+use super::{Cause, View};
+use crate::catalog::CopyId;
+use crate::report::{Condition, CopyReport, Pace, Stall, Standing};
+use crate::trouble::Trouble;
 
 /// Health of one copy of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -62,25 +35,10 @@ pub struct CopyHealth {
 }
 
 impl View<'_> {
-    pub(crate) fn standing(&self, host: NodeId, copy: CopyId, log: &Log) -> Standing {
-        match self.heard.standing(host, copy) {
-            Standing::Live if self.unheard_leader(host, copy, log).is_some() => Standing::Stalled,
-            standing => standing,
-        }
-    }
-
-    /// Returns the leader of a log if the copy on an older host does not hear it. Newer hosts
-    /// report that as a stall.
-    pub(super) fn unheard_leader(&self, host: NodeId, copy: CopyId, log: &Log) -> Option<NodeId> {
-        let report = self.heard.copy(host, copy)?;
-        report.orphan.filter(|_| report.progress.is_none())?;
-        self.leader(copy, log)
-    }
-
-    pub(crate) fn copy_health(&self, host: NodeId, copy: CopyId, log: &Log) -> CopyHealth {
+    pub(crate) fn copy_health(&self, host: NodeId, copy: CopyId) -> CopyHealth {
         let report = self.heard.copy(host, copy);
-        let standing = self.standing(host, copy, log);
-        let trouble = (standing != Standing::Live).then(|| self.trouble(host, copy, log));
+        let standing = self.heard.standing(host, copy);
+        let trouble = (standing != Standing::Live).then(|| self.trouble(host, copy));
         CopyHealth {
             host,
             standing,
@@ -95,11 +53,11 @@ impl View<'_> {
     }
 
     /// Returns the reason for which a copy is not live.
-    pub(crate) fn explain(&self, host: NodeId, copy: CopyId, log: &Log) -> Cause {
-        Cause::Copy(host, self.trouble(host, copy, log))
+    pub(crate) fn explain(&self, host: NodeId, copy: CopyId) -> Cause {
+        Cause::Copy(host, self.trouble(host, copy))
     }
 
-    fn trouble(&self, host: NodeId, copy: CopyId, log: &Log) -> Trouble {
+    fn trouble(&self, host: NodeId, copy: CopyId) -> Trouble {
         let Some(report) = self.heard.report(host) else {
             return Trouble::Silent;
         };
@@ -107,8 +65,6 @@ impl View<'_> {
             return Trouble::CrashLoop;
         } else if self.heard.is_deaf(host) {
             return Trouble::Deaf;
-        } else if let Some(leader) = self.unheard_leader(host, copy, log) {
-            return Trouble::CutOff { leader };
         }
         report
             .copies
@@ -118,18 +74,6 @@ impl View<'_> {
 }
 
 impl CopyReport {
-    /// Returns the standing that the host itself sees.
-    pub(crate) fn standing(&self) -> Standing {
-        match (&self.condition, self.pace()) {
-            (Condition::Failed { .. } | Condition::Held(_), _) | (_, Some(Pace::Stalled(_))) => {
-                Standing::Stalled
-            }
-            // An older host does not say what it has applied.
-            (Condition::Whole, Some(Pace::Live) | None) => Standing::Live,
-            _ => Standing::CatchingUp,
-        }
-    }
-
     /// Returns the reason for which this copy, which is on `host`, is not live.
     pub(crate) fn explain(&self, host: NodeId) -> String {
         Cause::Copy(host, self.trouble()).what()
@@ -139,7 +83,7 @@ impl CopyReport {
         matches!(self.notes.troubles.0[..], [Trouble::Halted { .. }, ..])
     }
 
-    /// Returns the trouble that explains best why it is not live. Older hosts tell only sentences.
+    /// Returns the trouble that explains best why it is not live.
     pub(super) fn trouble(&self) -> Trouble {
         use Trouble::{
             DiskExhausted, DiskFull, DiskHangs, Halted, Returning, SnapshotFailed, StateDiffers,
@@ -163,7 +107,7 @@ impl CopyReport {
             )
             | (
                 _,
-                Some(Pace::Stalled(Stall::Failure(_))),
+                Pace::Stalled(Stall::Failure(_)),
                 Some(
                     told @ (Trouble::BuildUnconfirmed { .. }
                     | Undecodable
@@ -173,7 +117,7 @@ impl CopyReport {
             ) => told.clone(),
             (Condition::Failed { why, .. }, ..) => Trouble::Failed(why.clone()),
             (Condition::Held(why), ..) => Trouble::Held(why.clone()),
-            (_, Some(Pace::Stalled(stall)), _) => match stall {
+            (_, Pace::Stalled(stall), _) => match stall {
                 Stall::Hangs => Trouble::Hangs,
                 Stall::GetsNoData => Trouble::GetsNoData,
                 Stall::CutOff(leader) => Trouble::CutOff { leader: *leader },

@@ -2,10 +2,11 @@
 
 use quorate_core::{Durability, NodeId};
 
-use super::Trouble;
 use super::health::{Health, HostHealth, LogHealth};
 use super::service::needed;
-use super::standing::{CopyHealth, Standing};
+use super::standing::CopyHealth;
+use crate::report::Standing;
+use crate::trouble::Trouble;
 
 impl Health {
     /// Checks that each log in which `host` votes keeps enough live copies that hear each other.

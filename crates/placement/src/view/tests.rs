@@ -7,6 +7,7 @@ use quorate_core::{Configuration, Epoch, Position, Timestamp};
 use super::*;
 use crate::planner::Planner;
 use crate::report::{CopyReport, Details, Lead, Pace, Phase, Progress, Stall};
+use crate::trouble::{Trouble, Troubles};
 use crate::{HostRecord, LogId, LogSpec, Order, ReadCopies};
 
 const COPY: CopyId = CopyId::new(LogId::new(1), 0);
@@ -39,7 +40,7 @@ fn live(leads: bool) -> CopyReport {
     CopyReport {
         condition: Condition::Whole,
         leads,
-        progress: Some(progress),
+        progress,
         ..CopyReport::default()
     }
 }
@@ -58,7 +59,6 @@ impl Bench {
                     .into_iter()
                     .chain([(CopyId::CATALOG, live(id == 1))])
                     .collect(),
-                details: Some(Details::default()),
                 ..Report::default()
             }
         };
@@ -95,7 +95,7 @@ impl Bench {
 
     fn progress(&mut self, host: u64, copy: CopyId) -> &mut Progress {
         let copy = self.report(host).copies.entry(copy).or_insert(live(false));
-        copy.progress.as_mut().expect("the host is current")
+        &mut copy.progress
     }
 
     /// Plans for so many seconds, and undoes each move. Returns the hosts that the moves have named.
@@ -180,10 +180,10 @@ fn stalls_add_up_unless_the_copy_is_live_for_a_while_between_them() {
 fn crashes_make_a_crash_loop_and_planned_stops_do_not() {
     for (phase, is_loop) in [(Phase::Running, true), (Phase::Stopping, false)] {
         let mut bench = Bench::new(&[1, 2, 3]);
-        bench.report(3).details = Some(Details {
+        bench.report(3).details = Details {
             phase,
             ..Details::default()
-        });
+        };
         for run in 1..=4 {
             bench.report(3).run = run;
             bench.run(2);
@@ -292,7 +292,7 @@ fn a_host_may_stop_only_if_enough_live_copies_stay_and_hear_each_other() {
             "do not hear each other",
         ),
         (
-            |bench| bench.report(4).details.get_or_insert_default().phase = Phase::Stopping,
+            |bench| bench.report(4).details.phase = Phase::Stopping,
             "host 4 is stopping",
         ),
     ];
@@ -381,7 +381,7 @@ fn a_log_is_not_replaced_while_silent_hosts_may_go_on_with_it() {
         "{health}"
     );
 
-    bench.report(3).details.get_or_insert_default().last_log = new.log;
+    bench.report(3).details.last_log = new.log;
     bench.order(Order::Host(NodeId(5), HostState::Draining));
     bench.run(2);
     assert_eq!(bench.catalog.find("a").map(|(id, _)| id), Some(new.log));

@@ -7,8 +7,9 @@ use quorate_core::{NodeId, Policy, Protocol, WriteAck};
 use super::finding::Reader;
 use super::step::{OTHER_HALTS, WAIT, order_for};
 use super::thresholds::STALL;
-use super::{Cause, Finding, Hosts, Loss, Remedy, Step, Trouble};
+use super::{Cause, Finding, Hosts, Loss, Remedy, Step};
 use crate::LogId;
+use crate::trouble::Trouble;
 
 /// Row of the table.
 struct Words {
@@ -348,8 +349,6 @@ table! {
     Self::CutOffFromCatalog { host, leader } => "cut_off",
         "host {host} does not hear host {leader}, which leads the catalog: it takes no orders",
         steps: [Step::CheckLinks(Hosts(vec![*host, *leader]))];
-    Self::CatalogTooNew(host) => "outdated_program", "host {host} cannot read the catalog",
-        by_hand: "update Quorate on host {host}";
     Self::OlderCatalog { host, later } => "older_catalog",
         "host {later} has a later catalog, and host {host} waits for a quorum of that",
         steps: [Step::NewDirectory { host: *host, later: *later }];
@@ -373,8 +372,8 @@ table! {
     Self::SwitchDue { kind, version } => "switch_due", "all hosts have version {version} of {kind:?}",
         steps: [Step::Switch(kind.clone())];
     Self::OlderRelease(hosts) => "older_release",
-        "no version can be switched until Quorate is updated on {hosts}",
-        by_hand: "update {hosts}";
+        "Quorate is older than 0.1.5 on {hosts}, so the reports from there are refused",
+        by_hand: "update {hosts} to 0.1.5 first, or stop all hosts and update them together";
     Self::SettingsDiffer(each) => "settings_differ",
         "the settings differ, and have to be equal for safe lease reads: {each}",
         by_hand: "give all hosts the same";

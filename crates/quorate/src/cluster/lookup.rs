@@ -164,8 +164,7 @@ impl Cluster {
         Ok(log.ask(Call::Touch, Bytes::new(), timeout).await?)
     }
 
-    /// Looks a name up in the newest catalog within reach. `None` if an older program has that, which
-    /// does not tell the kind.
+    /// Looks a name up in the newest catalog within reach. `None` if there is no way to that log.
     async fn ask_other_hosts(
         &self,
         name: &str,
@@ -174,11 +173,8 @@ impl Cluster {
         let Ok(found) = self.0.logs.hosts.find(&Lookup::Name(name.to_owned())).await else {
             return Err(self.timed_out(None).await);
         };
-        if found.log.is_none() {
-            return Err(ClusterError::NotFound(name.to_owned()));
-        }
         let Some(log) = found.log_details() else {
-            return Ok(None);
+            return Err(ClusterError::NotFound(name.to_owned()));
         };
         self.0.front.kinds.check(name, &log.kind, machine)?;
         Ok(self.0.logs.client_for(&found))

@@ -90,8 +90,8 @@ impl Cluster {
     /// names. Until the switch, the same call from an older program takes the request back.
     ///
     /// # Errors
-    /// [`ClusterError::Refused`] if a later version is in force, or while a host may run Quorate 0.1.2.
-    /// Otherwise as [`Self::drain`].
+    /// [`ClusterError::Refused`] if a later version is in force, or while the upgrade of the
+    /// catalog waits for a silent host. Otherwise as [`Self::drain`].
     ///
     /// # Cancel safety
     /// A cancelled call may still be carried out. It is safe to repeat.
@@ -221,8 +221,8 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ClusterError::Refused`] if more than the mode and the read level would change with `memory`
-    /// on either side, if a log with read copies could lose writes, or while a host may run Quorate
-    /// 0.1.2. Otherwise as [`Self::drop`].
+    /// on either side, if a log with read copies could lose writes, or while the upgrade of the
+    /// catalog waits for a silent host. Otherwise as [`Self::drop`].
     ///
     /// # Cancel safety
     /// A cancelled call may still be carried out. It is safe to repeat.
@@ -242,8 +242,8 @@ impl Cluster {
     /// Sets the copies without a vote that a log should have, in place of the present ones.
     ///
     /// # Errors
-    /// [`ClusterError::Refused`] if its policy can lose writes, or while a host may run Quorate
-    /// 0.1.2. Otherwise as [`Self::drop`].
+    /// [`ClusterError::Refused`] if its policy can lose writes, or while the upgrade of the
+    /// catalog waits for a silent host. Otherwise as [`Self::drop`].
     ///
     /// # Cancel safety
     /// A cancelled call may still be carried out. It is safe to repeat.
@@ -423,7 +423,7 @@ impl Cluster {
         }
     }
 
-    /// Waits a moment for version 2 of the catalog, which follows the update of the last host.
+    /// Waits a moment for version 2 of the catalog, which follows once all hosts are heard.
     pub(super) async fn until_upgraded(&self) -> Result<(), ClusterError> {
         self.wait_for(None, Some(self.deadline()), |view| view.log.clone())
             .await?;

@@ -166,7 +166,8 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ClusterError::Refused`] if the log has another kind, if it is dropped meanwhile or is
-    /// being replaced already, or if some host may run an older program. It is also refused while
+    /// being replaced already, or while the upgrade of the catalog waits for a silent host.
+    /// It is also refused while
     /// a majority of the log's hosts is silent and not drained, because those may still take
     /// writes. If they fall silent during the restore, it waits, or ends as [`ClusterError::Unknown`].
     /// The log may be replaced then. Otherwise as [`Self::restore`].

@@ -242,11 +242,11 @@ impl Front {
             serial: catalog.serial,
             hosts,
             log,
-            details: Some(Details {
+            details: Details {
                 is_current: view.is_current(),
                 places,
                 log: details,
-            }),
+            },
         })
     }
 

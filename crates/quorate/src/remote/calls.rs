@@ -19,8 +19,8 @@ use tokio::time::timeout;
 use super::export::Exports;
 use super::machine::Codec;
 use super::messages::{
-    ANSWER_BYTES_MAX, Answer, Call, Request, Target, WITH_LENGTHS, WITH_TIMES, WITHOUT_COMMANDS,
-    write_commands, write_history, write_times,
+    Answer, Call, Request, Target, WITH_LENGTHS, WITH_TIMES, WITHOUT_COMMANDS, write_commands,
+    write_history, write_times,
 };
 use super::queries::Queries;
 use super::view_threads::ViewThreads;
@@ -121,6 +121,7 @@ impl<S: StateMachine> Calls<S> {
             | Call::To(_)
             | Call::Find
             | Call::Cancel
+            | Call::State { .. }
             | Call::Query { .. }
             | Call::Stopped => Err(RequestError::UNDECODABLE),
             Call::Open { ttl } => Ok((node.open_session(ttl).await?.0, Bytes::new())),
@@ -140,14 +141,13 @@ impl<S: StateMachine> Calls<S> {
                 Ok((0, why.unwrap_or_default().into()))
             }
             Call::IsRunning => Ok((self.queries.is_running(&body).into(), Bytes::new())),
-            // Boxed, so that the future of a read stays small.
-            Call::State { level, after } => Box::pin(self.state(level.after(after))).await,
             Call::Export { id, level, after } => self.export(id, level.after(after)).await,
             Call::Piece { id, number } => Box::pin(self.piece(id, number)).await,
             Call::EndExport { id } => {
                 self.exports.close(id);
                 Ok((0, Bytes::new()))
             }
+            // Boxed, so that the future of a read stays small.
             Call::Feed { from, wait } if body == WITHOUT_COMMANDS => {
                 Box::pin(self.next_index(from, wait.min(FEED_WAIT_MAX))).await
             }
@@ -192,30 +192,6 @@ impl<S: StateMachine> Calls<S> {
             }
         }
         Ok((0, piece?))
-    }
-
-    /// Returns the state in one piece, for older programs. They know only typed machines.
-    async fn state(&self, options: ReadOptions) -> Answer {
-        if self.codec.needs_its_chunks {
-            return Err(RequestError::UNDECODABLE);
-        }
-        let id = random();
-        let (position, _) = self.export(id, options).await?;
-        let read = async {
-            let mut whole = Vec::new();
-            for number in 0.. {
-                let piece = self.exports.piece(id, number).await?;
-                // The port refuses an answer of that size.
-                if piece.is_empty() || whole.len() > ANSWER_BYTES_MAX as usize {
-                    break;
-                }
-                whole.extend_from_slice(&piece);
-            }
-            Ok((position, whole.into()))
-        };
-        let answer = read.await;
-        self.exports.close(id);
-        answer
     }
 
     /// Returns the log index behind the last applied one, once `from` is applied or after `wait`.

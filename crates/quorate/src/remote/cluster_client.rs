@@ -106,7 +106,6 @@ impl ClusterClient {
     ) -> BoxFuture<'a, Result<Arc<Members>, ClientError>> {
         Box::pin(async move {
             let found = self.0.hosts.find(&Lookup::Name(name.to_owned())).await?;
-            // Older hosts do not tell the kind.
             if let Some(log) = found.log_details()
                 && log.type_name.as_deref() != Some(asked)
                 && !log.kind.eq_ignore_ascii_case(asked)

@@ -24,8 +24,6 @@ pub(crate) struct Download {
     id: u64,
     /// Number of the next piece.
     number: u64,
-    /// What is left of a state that an older program has sent in one piece.
-    whole: Option<Bytes>,
 }
 
 impl Members {
@@ -39,23 +37,9 @@ impl Members {
             let id = random();
             let fixed = member.fixed().unwrap_or_else(|| member.clone());
             let mut download = Download::new(fixed, timeouts, id);
-            let position = match member
-                .call(Call::Export { id, level, after }, Bytes::new())
-                .await
-            {
-                Ok((position, form)) => {
-                    download.has_lengths = form == WITH_LENGTHS;
-                    position
-                }
-                Err(RequestError::UNDECODABLE) => {
-                    let (position, whole) = member
-                        .call(Call::State { level, after }, Bytes::new())
-                        .await?;
-                    download.whole = Some(whole);
-                    position
-                }
-                Err(error) => return Err(error),
-            };
+            let export = Call::Export { id, level, after };
+            let (position, form) = member.call(export, Bytes::new()).await?;
+            download.has_lengths = form == WITH_LENGTHS;
             download.position = Position(position);
             Ok(download)
         });
@@ -75,7 +59,6 @@ impl Download {
             timeouts,
             id,
             number: 0,
-            whole: None,
         }
     }
 
@@ -85,10 +68,7 @@ impl Download {
     /// # Errors
     /// [`ClientError::TimedOut`] if the member has ended, or the log has left it.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
-        let piece = match &mut self.whole {
-            Some(whole) => std::mem::take(whole),
-            None => self.fetch().await?,
-        };
+        let piece = self.fetch().await?;
         self.number += 1;
         Ok(Some(piece).filter(|piece| !piece.is_empty()))
     }

@@ -166,7 +166,7 @@ pub(crate) struct Page {
     commands: VecDeque<(Position, Bytes)>,
     /// Log index at which the next page begins.
     next: Position,
-    /// As [`AppliedCommands::times`] returns them. Empty if an older program has sent the page.
+    /// As [`AppliedCommands::times`] returns them.
     times: Vec<(Position, Timestamp)>,
     /// Number of the `times` that the feed has passed.
     passed: usize,

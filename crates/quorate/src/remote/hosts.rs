@@ -168,10 +168,7 @@ impl Hosts {
         let mut known = lock(&self.known);
         let mut hosts = Vec::new();
         for (index, address) in found.hosts.iter().enumerate() {
-            let place = found
-                .details
-                .as_ref()
-                .and_then(|details| details.places.get(index));
+            let place = found.details.places.get(index);
             let zone = place.map_or("", |place| &place.zone);
             let (home, home_zone) = self.home.get_or_init(|| (address.clone(), zone.to_owned()));
             let is_this_host = |local: &&Arc<Remote>| match place.zip(self.own.as_ref()) {
@@ -219,7 +216,7 @@ pub(crate) struct OneHost {
 impl Hosts {
     /// Returns the way to a host that `found` names.
     pub(crate) fn one(&self, found: &Found, id: NodeId) -> Option<OneHost> {
-        let places = &found.details.as_ref()?.places;
+        let places = &found.details.places;
         let place = places.iter().position(|place| place.id == id)?;
         let (remote, _) = self.learn(found).into_iter().nth(place)?;
         Some(OneHost {

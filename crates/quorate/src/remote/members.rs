@@ -240,7 +240,7 @@ impl Members {
     pub(crate) async fn page_at_once(&self, from: Position) -> Option<Page> {
         let (wait, patience) = (Duration::ZERO, self.retrying.config().patience);
         let asked = self.ask(Call::Feed { from, wait }, WITH_TIMES, patience);
-        // An older program may refuse a request that does not wait, and `ask` would repeat it.
+        // `ask` would repeat the request until its deadline.
         let answer = tokio::time::timeout(patience, asked).await.ok()?.ok()?;
         read_page(answer.position, &answer.reply)
     }
@@ -261,7 +261,7 @@ impl Members {
         })
     }
 
-    /// Asks all members, because one may have been stopped, or run a program without this call.
+    /// Asks all members, because one may have been stopped.
     async fn why_halted(&self) -> Option<String> {
         for member in self.retrying.members().iter().filter_map(Member::fixed) {
             if let Ok((_, why)) = member.call(Call::WhyHalted, Bytes::new()).await
@@ -345,10 +345,11 @@ mod tests {
         }
     }
 
-    /// Host of 0.1.3, whose one log has this read level. It answers a read with the level asked for.
-    struct OlderHost(Mutex<ReadLevel>);
+    /// Host that refuses [`Call::Query`], as one does whose catalog may be outdated. Its one log
+    /// has this read level. It answers a read with the level asked for.
+    struct UnsureHost(Mutex<ReadLevel>);
 
-    impl OlderHost {
+    impl UnsureHost {
         fn found(&self) -> Found {
             let target = Target {
                 log: 1,
@@ -367,16 +368,16 @@ mod tests {
                 serial: 1,
                 hosts: Vec::new(),
                 log: Some((target, Vec::new())),
-                details: Some(Details {
+                details: Details {
                     is_current: true,
                     places: Vec::new(),
                     log: Some(log),
-                }),
+                },
             }
         }
     }
 
-    impl Service for OlderHost {
+    impl Service for UnsureHost {
         fn hello(&self) -> (ClusterId, Bytes) {
             unreachable!("it needs no connection")
         }
@@ -396,8 +397,8 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     #[ignore = "long: `cargo xtask long-tests` runs it"]
-    async fn an_idle_client_asks_an_older_host_for_the_read_level() {
-        let host = Arc::new(OlderHost(ReadLevel::Local.into()));
+    async fn an_idle_client_looks_up_the_read_level_if_a_host_refuses_a_query() {
+        let host = Arc::new(UnsureHost(ReadLevel::Local.into()));
         let config = ClientConfig::new(ClusterId(1), ["here"]);
         let logs = Logs::new(Hosts::new(
             config,

@@ -16,11 +16,10 @@ pub(super) const HEAD_BYTES_MAX: u32 = 96;
 /// Largest body of an answer, in bytes.
 pub(super) const ANSWER_BYTES_MAX: u32 = 128 << 20;
 
-/// Body of a [`Call::Feed`] that asks for the log times, too. Older programs ignore it.
+/// Body of a [`Call::Feed`] that asks for the log times, too.
 pub(super) const WITH_TIMES: Bytes = Bytes::from_static(&[1]);
 
-/// Body of a [`Call::Feed`] that asks only for the index behind the last applied one. Older programs
-/// ignore it.
+/// Body of a [`Call::Feed`] that asks only for the index behind the last applied one.
 pub(super) const WITHOUT_COMMANDS: Bytes = Bytes::from_static(&[2]);
 /// Answer to a [`Call::Export`] whose pieces have the lengths of the chunks.
 pub(super) const WITH_LENGTHS: Bytes = Bytes::from_static(&[1]);
@@ -43,7 +42,7 @@ pub(crate) enum Call {
     },
     /// The body is a query. The answer is the log index of the state and the query's answer.
     Read { level: ReadLevel, after: Position },
-    /// The answer is the log index of the state and its snapshot.
+    /// No client sends it, and a member refuses it. It keeps the numbers of the later calls.
     State { level: ReadLevel, after: Position },
     /// The answer is the log index to continue at, or zero if `from` was dropped, and a list of
     /// commands. It comes at the latest after `wait`. The body is empty, [`WITH_TIMES`] or
@@ -68,19 +67,18 @@ pub(crate) enum Call {
     /// Frees that snapshot. The answer is zero.
     EndExport { id: u64 },
     /// A [`Call::Read`] at the level of the log's policy. A host whose catalog may be outdated
-    /// refuses it as undecodable, as older programs do.
+    /// refuses it as undecodable.
     Query { after: Position },
     /// The answer is zero and the reason for which the state machine has halted, which is empty if it
     /// has not. [`RequestError`] has no room for that.
     WhyHalted,
-    /// Has the id of a query whose caller has gone, and gets no answer. Older programs refuse it as
-    /// undecodable.
+    /// Has the id of a query whose caller has gone, and gets no answer.
     Cancel,
     /// Commits an entry without effect. The answer is a log index that includes it, and the origin
-    /// of a restored log. Older programs refuse it as undecodable.
+    /// of a restored log.
     Touch,
     /// The body is a request about a copy that may not run, so no [`Call::To`] precedes it, nor
-    /// the calls for its export. Older programs refuse it as undecodable.
+    /// the calls for its export.
     Stopped,
 }
 
@@ -126,13 +124,13 @@ pub(crate) struct Found {
     pub(crate) hosts: Vec<String>,
     /// The log and its hosts, of which the first should lead. `None` if there is no such log.
     pub(crate) log: Option<(Target, Vec<String>)>,
-    /// `None` from an older host. It travels behind the rest, where older clients ignore it.
+    /// It travels behind the rest, as an `Option` that is never `None`.
     #[serde(skip)]
-    pub(crate) details: Option<Details>,
+    pub(crate) details: Details,
 }
 
-/// Part of a [`Found`] that older programs do not know.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// Part of a [`Found`] that tells where the hosts are, and what the log is.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Details {
     /// `false` if the host hears no leader of the catalog, so that others may have a later one.
     pub(crate) is_current: bool,
@@ -147,7 +145,7 @@ pub(crate) struct Place {
     /// Its id. Addresses for clients may be equal, for example on loopback.
     pub(crate) id: NodeId,
     pub(crate) zone: String,
-    /// Its address for hosts, if it takes their calls there.
+    /// Its address for the calls of other hosts, if the sender knows that.
     pub(crate) address_for_calls: Option<String>,
 }
 
@@ -166,35 +164,28 @@ pub(crate) struct LogDetails {
 
 impl Found {
     pub(crate) fn encode(&self) -> Bytes {
-        quorate_core::encode_command(&(self, &self.details))
+        quorate_core::encode_command(&(self, Some(&self.details)))
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (mut found, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
-        found.details = postcard::from_bytes(rest).unwrap_or_default();
+        found.details = postcard::from_bytes::<Option<Details>>(rest).ok()??;
         Some(found)
     }
 
     /// Returns the index in [`Self::hosts`] of the host that has this `rank` among those of the log.
     pub(super) fn index_of_copy(&self, rank: usize) -> Option<usize> {
-        if let Some(details) = &self.details {
-            let id = details.log.as_ref()?.hosts.get(rank)?;
-            return details.places.iter().position(|place| place.id == *id);
-        }
-        let address = self.log.as_ref()?.1.get(rank)?;
-        self.hosts.iter().position(|host| host == address)
+        let id = self.log_details()?.hosts.get(rank)?;
+        self.details.places.iter().position(|place| place.id == *id)
     }
 
-    pub(crate) fn log_details(&self) -> Option<&LogDetails> {
-        self.details.as_ref()?.log.as_ref()
+    pub(crate) const fn log_details(&self) -> Option<&LogDetails> {
+        self.details.log.as_ref()
     }
 
     /// Returns `false` if another host may have a later catalog, or know the type of the log.
     pub(super) fn is_complete(&self) -> bool {
-        self.details
-            .as_ref()
-            .is_some_and(|details| details.is_current)
-            && self.log_details().is_none_or(|log| log.type_name.is_some())
+        self.details.is_current && self.log_details().is_none_or(|log| log.type_name.is_some())
     }
 }
 
@@ -258,9 +249,9 @@ pub(crate) fn write_history(history: History) -> Bytes {
     bytes.expect("numbers always serialize").into()
 }
 
-/// Decodes the history of a member. Older programs send no bytes.
+/// Decodes the history of a member.
 pub(super) fn read_history(bytes: &[u8]) -> History {
-    let history = postcard::from_bytes(bytes).unwrap_or(Some(None));
+    let history = postcard::from_bytes(bytes).unwrap_or(None);
     history.ok_or(NO_ANSWER)
 }
 
@@ -368,16 +359,16 @@ mod tests {
             }),
         };
         let found = Found {
-            details: Some(details),
+            details,
             cluster: 9,
             serial: 7,
             hosts,
             log,
         };
-        let older = b"\x09\x07\x01\x01a\x01\x02\x03\x04\x01\x01a";
+        let head = b"\x09\x07\x01\x01a\x01\x02\x03\x04\x01\x01a";
         let details = b"\x01\x01\x01\x06\x01z\x01\x01b\x01\x01k\x01\x01K\x05local\x01\x06\x01";
-        assert_eq!(found.encode(), [&older[..], details].concat());
-        assert!(Found::decode(older).is_some_and(|found| !found.is_complete()));
+        assert_eq!(found.encode(), [&head[..], details].concat());
+        assert!(Found::decode(head).is_none());
         assert!(Found::decode(&found.encode()).is_some_and(|found| found.is_complete()));
         Ok(())
     }
@@ -433,7 +424,6 @@ mod tests {
             assert_eq!(write_history(history), golden);
             assert_eq!(read_history(golden.as_bytes()), history);
         }
-        assert_eq!(read_history(b""), Ok(None));
         let commands = vec![(at, "ab".into()), (Position(11), Bytes::new())];
         let list = write_commands(commands.iter().cloned());
         assert_eq!(list, "\x09\x02ab\x0b\x00");

@@ -36,8 +36,7 @@ impl Members {
         let next = self
             .ask(Call::Feed { from, wait }, WITHOUT_COMMANDS, patience)
             .await?;
-        // An older program answers zero if it has dropped the entry already.
-        Ok(next.position.get().checked_sub(1).map_or(from, Position))
+        Ok(Position(next.position.get().saturating_sub(1)))
     }
 
     /// Waits until the entry behind `applied` is applied, or the log has lost entries. Returns a

@@ -168,7 +168,7 @@ function stepLine(step) {
   return element("p", "step", element("strong", "", "Next step: "), step);
 }
 
-/** Returns the lines to paste. A host without a console, or of an older release, has none. */
+/** Returns the lines to paste. A host without a console has none. */
 function commandLines(findings) {
   const commands = findings.flatMap((finding) => finding.commands ?? []);
   return commands.map(({ line, host, when }) => {
@@ -392,9 +392,7 @@ async function load() {
   const response = await fetch("health", { signal: AbortSignal.timeout(TIMEOUT_MS) });
   const text = await response.text();
   if (!response.ok) throw new Error(text.trim());
-  const answer = JSON.parse(text, /\d{16}/.test(text) ? exactly : undefined);
-  if (!answer.findings) throw new Error("it runs an older release now: load this page again");
-  health = answer;
+  health = JSON.parse(text, /\d{16}/.test(text) ? exactly : undefined);
   answeredAt = new Date().toLocaleTimeString();
   health.logs.sort((one, other) => collator.compare(one.name, other.name));
   logs = [health.catalog, ...health.logs];

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::HostState;
-use crate::report::Details;
 
 /// Returns the keeper of an empty host 1, which is its only seed.
 fn empty(edit: impl FnOnce(&mut Settings)) -> Keeper {
@@ -45,10 +44,10 @@ fn a_removed_id_goes_to_a_host_that_asks_and_is_trusted_once_no_log_lists_it() {
             id: NodeId(2),
             // The address of the former host proves nothing.
             record: HostRecord::at("a"),
-            details: Some(Details {
+            details: Details {
                 reuses_id,
-                ..Details::default()
-            }),
+                ..details()
+            },
             ..Report::default()
         });
         bench.run(2);
@@ -109,4 +108,65 @@ fn another_history_is_reported_and_stops_only_a_lone_host_that_it_counts_on() {
         bench.run(4);
         assert!(!is_reported(&bench) && bench.keeper.serves(COPY));
     }
+}
+
+/// Returns a message without what follows it, as release 0.1.2 sends it.
+fn without_details(message: &Message) -> Vec<u8> {
+    postcard::to_extend(message, Vec::new()).expect("it can be encoded")
+}
+
+#[test]
+fn a_host_of_an_old_release_counts_as_silent_and_the_health_names_the_step() {
+    let host = NodeId(2);
+    let mut old = report(Condition::Whole);
+    let of_0_1_2 = without_details(&Message::Report(1, old.clone().into()));
+    old.copies.clear();
+    let mut of_0_1_3 = without_details(&Message::Report(1, old.into()));
+    of_0_1_3.extend(postcard::to_extend(&details(), Vec::new()).expect("it can be encoded"));
+    for bytes in [of_0_1_2, of_0_1_3] {
+        let mut bench = Bench::new(None, |_| {});
+        bench.run(1);
+        let problems = |bench: &Bench| bench.keeper.view().problems.concat();
+        assert!(!problems(&bench).contains("0.1.5"));
+        bench.keeper.receive(bench.keeper.now(), host, &bytes);
+        bench.run(1);
+        assert!(!bench.keeper.hears(host));
+        let step = "update host 2 to 0.1.5 first, or stop all hosts and update them together";
+        assert!(problems(&bench).contains(step), "{}", problems(&bench));
+
+        bench.report = Some(report(Condition::Whole));
+        bench.run(4);
+        assert!(bench.keeper.hears(host));
+        assert!(!problems(&bench).contains("0.1.5"));
+    }
+}
+
+#[test]
+fn a_report_that_an_old_host_has_passed_on_is_ignored_without_blame() {
+    let mut bench = Bench::new(None, |_| {});
+    bench.run(1);
+    let relayed = without_details(&Message::Relay(1, report(Condition::Whole).into()));
+    bench
+        .keeper
+        .receive(bench.keeper.now(), NodeId(3), &relayed);
+    bench.run(1);
+    assert!(!bench.keeper.hears(NodeId(2)));
+    assert!(!bench.keeper.view().problems.concat().contains("0.1.5"));
+}
+
+#[test]
+fn an_empty_seed_founds_no_cluster_beside_that_of_an_old_host() {
+    let mut keeper = empty(|_| {});
+    let old = without_details(&Message::Report(1, report(Condition::Whole).into()));
+    keeper.receive(Instant::ZERO, NodeId(2), &old);
+    let clock = Clock {
+        now: Instant::ZERO + 10 * LISTENING,
+        wall: Timestamp::ZERO,
+    };
+    let actions = keeper.turn(clock, &Local::default());
+    assert!(
+        !actions
+            .iter()
+            .any(|action| matches!(action, Action::Copy(..)))
+    );
 }

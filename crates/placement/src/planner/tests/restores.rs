@@ -1,7 +1,7 @@
 //! Tests of the end of restores, and of the upgrade that they need.
 
 use super::*;
-use crate::report::{Details, Lead, Pace, Progress};
+use crate::report::{Lead, Pace, Progress};
 
 const NEW: CopyId = CopyId::new(LogId::new(2), 0);
 
@@ -69,7 +69,7 @@ fn restore_is_given_up_if_its_primary_has_lost_its_quorum() {
         let primary = CopyReport {
             condition: Condition::Whole,
             leads: true,
-            progress: Some(progress),
+            progress,
             ..CopyReport::default()
         };
         let mut reports = bench.reports();
@@ -98,9 +98,8 @@ fn replacement_is_released_only_with_a_live_majority_and_no_running_copy_behind(
             report.copies.insert(
                 NEW,
                 CopyReport {
-                    condition,
                     leads,
-                    ..CopyReport::default()
+                    ..CopyReport::assumed(condition)
                 },
             );
         }
@@ -114,35 +113,16 @@ fn replacement_is_released_only_with_a_live_majority_and_no_running_copy_behind(
 }
 
 #[test]
-fn catalog_is_upgraded_only_while_all_members_run_a_program_that_knows_how() {
-    let mut bench = Bench::new(&[]);
-    let mut reports = bench.reports();
-    let mut upgrades = |reports: &[Report], last_member| {
-        let members = Configuration::founding(&[1, 2, last_member].map(NodeId), &[]);
-        bench.orders(reports, &members).contains(&Order::Upgrade)
-    };
-    for host in 0..3 {
-        assert!(!upgrades(&reports, 3));
-        reports[host].details = Some(Details::default());
-    }
-    assert!(upgrades(&reports, 3));
-    assert!(!upgrades(&reports, 4), "a founder is not listed yet");
-    assert!(!upgrades(&reports[..2], 3), "a host is silent");
-}
-
-#[test]
-fn version_3_of_the_catalog_waits_for_the_last_host() {
-    let mut bench = Bench::new(&[]);
-    let mut reports = bench.reports();
-    let members = Configuration::founding(&[1, 2, 3].map(NodeId), &[]);
-    for updated in 0..=3 {
-        for (host, report) in reports.iter_mut().enumerate() {
-            report.details = Some(Details {
-                catalog_version: (host < updated).then_some(3),
-                ..Details::default()
-            });
-        }
-        let orders = bench.orders(&reports, &members);
-        assert_eq!(orders.contains(&Order::RememberPolicies), updated == 3);
+fn catalog_is_upgraded_only_while_all_members_are_heard() {
+    for order in [Order::Upgrade, Order::RememberPolicies] {
+        let mut bench = Bench::new(&[]);
+        let reports = bench.reports();
+        let mut upgrades = |reports: &[Report], last_member| {
+            let members = Configuration::founding(&[1, 2, last_member].map(NodeId), &[]);
+            bench.all_orders(reports, &members).contains(&order)
+        };
+        assert!(upgrades(&reports, 3));
+        assert!(!upgrades(&reports, 4), "a founder is not listed yet");
+        assert!(!upgrades(&reports[..2], 3), "a host is silent");
     }
 }

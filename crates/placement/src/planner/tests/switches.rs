@@ -47,12 +47,12 @@ fn plan(catalog: &mut Catalog, steps: [SealStep; 3]) -> Health {
         let copy = CopyReport {
             condition: Condition::Whole,
             leads: id == NodeId(1),
-            progress: Some(Progress {
+            progress: Progress {
                 pace: Pace::Live,
                 stores: true,
                 sealing: Some(sealing),
                 ..Progress::default()
-            }),
+            },
             ..CopyReport::default()
         };
         let copies = catalog

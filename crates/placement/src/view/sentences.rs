@@ -1,6 +1,7 @@
 //! The sentences that programs find in a [`Health`]. They are filled from its findings.
 
-use super::{Finding, Health, Level, LogHealth, Standing};
+use super::{Finding, Health, Level, LogHealth};
+use crate::report::Standing;
 use crate::{Goal, UnmetGoal};
 
 impl Health {

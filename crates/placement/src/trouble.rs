@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::LogState;
 
-/// Trouble of one copy. `words.rs` says what each means.
+/// Trouble of one copy. `view/words.rs` says what each means.
 ///
 /// Reports carry them, so new variants go to the end.
 #[doc(hidden)]
@@ -186,7 +186,7 @@ impl Trouble {
         })
     }
 
-    pub(super) fn fetching(stored: u64, size: u64) -> Self {
+    pub(crate) fn fetching(stored: u64, size: u64) -> Self {
         let percent = u128::from(stored) * 100 / u128::from(size).max(1);
         Self::Fetching {
             percent: percent.min(100) as u8,
@@ -203,7 +203,7 @@ impl Trouble {
     }
 
     /// Returns `true` if it puts no data and no service at risk.
-    pub(super) const fn is_note(&self) -> bool {
+    pub(crate) const fn is_note(&self) -> bool {
         matches!(
             self,
             Self::Slow { .. }
@@ -217,7 +217,7 @@ impl Trouble {
     }
 
     /// Returns `true` if all copies on the host have it.
-    pub(super) const fn is_of_host(&self) -> bool {
+    pub(crate) const fn is_of_host(&self) -> bool {
         self.lacks_room()
             || matches!(
                 self,
@@ -230,7 +230,7 @@ impl Trouble {
             )
     }
 
-    pub(super) const fn lacks_room(&self) -> bool {
+    pub(crate) const fn lacks_room(&self) -> bool {
         matches!(
             self,
             Self::DiskExhausted | Self::DiskFull | Self::MemoryFull
@@ -254,7 +254,7 @@ impl Trouble {
     }
 }
 
-/// Troubles in a report. Each has its length, so that an older host can skip one that is new to it.
+/// Troubles in a report. Each has its length, so that a host can skip one of a later release.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Vec<Vec<u8>>", into = "Vec<Vec<u8>>")]
 pub(crate) struct Troubles(pub(crate) Vec<Trouble>);
