@@ -34,6 +34,7 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(not(unix), allow(dead_code, reason = "only Unix has the socket"))]
 
+mod advice;
 mod arguments;
 mod client;
 mod durations;
@@ -231,7 +232,9 @@ impl Console {
     /// Safe to cancel: that closes the socket. Orders that have begun go on.
     pub async fn serve(&self, cluster: &Cluster, dir: impl AsRef<Path>) {
         let dir = dir.as_ref();
-        cluster.advise_console(self.line(&[("--dir", dir)]));
+        cluster.advise_console(advice::Advice {
+            console: self.line(&[("--dir", dir)]),
+        });
         match socket::Listener::bind(dir).await {
             Ok(listener) => host::serve(&self.machines, cluster, listener).await,
             Err(error) => socket::warn(dir, &error),

@@ -11,6 +11,7 @@ use tokio::net::TcpListener;
 use tokio::time::timeout;
 use tracing_subscriber::EnvFilter;
 
+use crate::advice::Advice;
 use crate::arguments::{Call, Command, Global};
 use crate::failure::{FAILED, Failure, SETTINGS, UNAVAILABLE};
 use crate::settings::Settings;
@@ -113,7 +114,9 @@ async fn start(console: &Console, settings: &Settings, global: &Global) -> Resul
             .as_deref()
             .map(|dir| ("--socket-dir", dir)),
     );
-    cluster.advise_console(console.line(&flags));
+    cluster.advise_console(Advice {
+        console: console.line(&flags),
+    });
     if let Some(page) = page {
         tokio::spawn(cluster.serve_http(page));
     }

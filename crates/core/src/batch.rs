@@ -446,6 +446,8 @@ impl fmt::Debug for Batch {
 
 #[cfg(test)]
 mod tests {
+    use alloc::vec::Vec;
+
     use super::*;
 
     fn batch(commands: &[&[u8]]) -> Batch {

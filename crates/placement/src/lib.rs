@@ -50,7 +50,8 @@ pub use planner::{Forecast, Goal, UnmetGoal};
 pub use report::{Archived, Standing};
 pub use settings::Settings;
 pub use view::{
-    CommandLine, CopyHealth, Finding, Health, HostHealth, KindHealth, Level, LogHealth,
+    CommandLine, CopyHealth, Finding, Health, HostHealth, KindHealth, Level, LogHealth, NONE_RUNS,
+    Wording,
 };
 
 #[doc(hidden)]

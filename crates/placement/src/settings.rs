@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::NodeId;
 use serde::{Deserialize, Serialize};
 
+use crate::Wording;
 use crate::catalog::HostRecord;
 
 /// Settings of the [`Keeper`](crate::Keeper) of one host.
@@ -46,6 +48,8 @@ pub struct Settings {
     pub versions: BTreeMap<String, u16>,
     /// Release of the program, for the health. Default: none.
     pub release: Option<String>,
+    /// Words of the front end for next steps. Default: plain words.
+    pub wording: Option<Arc<dyn Wording>>,
     /// `None` if the program is built without archives.
     #[doc(hidden)]
     pub archive: Option<ArchiveSettings>,
@@ -94,6 +98,7 @@ impl Settings {
             listens: true,
             versions: BTreeMap::new(),
             release: None,
+            wording: None,
             archive: None,
             timing: None,
             is_for_tests: false,

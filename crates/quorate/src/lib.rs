@@ -84,8 +84,9 @@ pub use quorate_node::{
 };
 pub use quorate_placement::{
     Archived, Catalog, Change as CatalogChange, ChangeState, CommandLine, CopyHealth, Finding,
-    Goal, Health, HostEntry, HostHealth, HostRecord, HostState, KindHealth, Level as FindingLevel,
-    Log as CatalogLog, LogHealth, LogId, LogSpec, ReadCopies, Standing as CopyStanding, UnmetGoal,
+    Goal, Health, HostEntry, HostHealth, HostRecord, HostState, Hosts, KindHealth,
+    Level as FindingLevel, Log as CatalogLog, LogHealth, LogId, LogSpec, Loss, ReadCopies,
+    Standing as CopyStanding, Step, UnmetGoal, Wording,
 };
 pub use quorate_raft::{Raft, RaftConfig};
 #[cfg(feature = "tls")]

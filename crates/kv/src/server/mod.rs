@@ -54,6 +54,7 @@
 //! ```
 
 mod admin;
+mod advice;
 mod cluster;
 mod commands;
 mod config;

@@ -1,11 +1,13 @@
 //! Findings: what is wrong, and whose trouble it is. They hold data, and `words.rs` has their words.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::{NodeId, Policy};
 
-use super::CommandLine;
+use super::wording::Reader;
+use super::{CommandLine, Wording};
 use crate::trouble::Trouble;
 use crate::{Goal, LogId};
 
@@ -26,14 +28,6 @@ pub struct Finding {
     #[doc(hidden)]
     pub remedy: Option<Remedy>,
     pub(crate) reader: Reader,
-}
-
-/// The program whose calls, flags and commands a next step names.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reader {
-    Library,
-    Server,
-    Console,
 }
 
 /// The one whose trouble a finding is.
@@ -59,12 +53,10 @@ pub enum Level {
 }
 
 /// Hosts in a sentence, such as "hosts 2 3".
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Hosts(pub Vec<NodeId>);
 
 /// Copies of a log that has lost its quorum for good.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Loss {
     /// Hosts that say that they have lost the data.
@@ -337,9 +329,21 @@ impl Finding {
         self.about.host()
     }
 
-    /// Returns a finding that only the key-value server can make.
+    /// Returns `true` if its log stays down until it is restored from what is left of it.
+    pub const fn needs_rescue(&self) -> bool {
+        self.cause.needs_rescue()
+    }
+
+    /// Returns the same finding in the words of a front end.
     #[doc(hidden)]
-    pub const fn of_server(about: Subject, cause: Cause, level: Level) -> Self {
+    pub fn worded(mut self, wording: Arc<dyn Wording>) -> Self {
+        self.reader = Reader(Some(wording));
+        self
+    }
+
+    /// Creates a finding with plain words.
+    #[doc(hidden)]
+    pub const fn new(about: Subject, cause: Cause, level: Level) -> Self {
         Self {
             about,
             cause,
@@ -347,7 +351,7 @@ impl Finding {
             goal: None,
             commands: Vec::new(),
             remedy: None,
-            reader: Reader::Server,
+            reader: Reader(None),
         }
     }
 

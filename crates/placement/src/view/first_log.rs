@@ -20,6 +20,7 @@ use crate::report::{
 use crate::trouble::{Trouble, Troubles};
 use crate::{
     Catalog, CopyId, Health, HostEntry, HostRecord, HostState, LogState, Settings, Standing,
+    Wording,
 };
 
 /// Name of the first log in a health.
@@ -102,11 +103,20 @@ pub struct FirstLog {
 /// Progress of the copy on this host, and while that leads, of the other copies.
 #[derive(Debug, Default)]
 pub struct FirstLogTracker {
+    wording: Option<Arc<dyn Wording>>,
     copies: BTreeMap<NodeId, Tracker>,
     meter: Meter,
 }
 
 impl FirstLogTracker {
+    /// Creates a tracker whose findings have these words.
+    pub fn new(wording: Arc<dyn Wording>) -> Self {
+        Self {
+            wording: Some(wording),
+            ..Self::default()
+        }
+    }
+
     /// Returns the report of this host, and the health of the cluster.
     ///
     /// `inherited` is the catalog of an older release, until the keepers have taken it over.
@@ -133,6 +143,7 @@ impl FirstLogTracker {
         }
         let mut settings = Settings::new(first.own, HostRecord::default(), BTreeMap::new());
         settings.is_embedded = true;
+        settings.wording.clone_from(&self.wording);
         let mut view = View::new(
             &catalog,
             first.state.configuration.voters(),

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::{NodeId, Policy, RoleKind};
 
-use super::finding::Reader;
+use super::wording::Reader;
 use super::{Cause, Finding, Health, HostHealth, Hosts, Level, LogHealth, Subject, View};
 use crate::catalog::{CopyId, Log, LogId};
 use crate::planner::Plan;
@@ -116,17 +116,15 @@ impl Health {
             .map(|trouble| trouble.cause(host, &voters))
             .chain(no_leader);
         causes
-            .map(|cause| Finding::of_server(cause.subject(log), cause, Level::Degraded))
+            .map(|cause| Finding::new(cause.subject(log), cause, Level::Degraded))
             .collect()
     }
 }
 
 impl View<'_> {
-    pub(crate) const fn finding(&self, about: Subject, cause: Cause, level: Level) -> Finding {
-        let mut finding = Finding::of_server(about, cause, level);
-        if !self.settings.is_embedded {
-            finding.reader = Reader::Library;
-        }
+    pub(crate) fn finding(&self, about: Subject, cause: Cause, level: Level) -> Finding {
+        let mut finding = Finding::new(about, cause, level);
+        finding.reader = Reader(self.settings.wording.clone());
         finding
     }
 

@@ -1,4 +1,4 @@
-//! Next steps as values, and the words that each reader gets for them.
+//! Next steps as values, and their plain words.
 //!
 //! A finding has several steps if any one of them will do, and the least drastic comes first. A step
 //! names hosts by number, because it may be read on any host, and without its cause. No step empties
@@ -6,7 +6,7 @@
 
 use quorate_core::NodeId;
 
-use super::finding::Reader;
+use super::wording::Reader;
 use super::{Hosts, Loss};
 use crate::LogId;
 
@@ -14,77 +14,115 @@ use crate::LogId;
 pub(super) const WAIT: &str = "wait: the cluster sees to it";
 
 /// Something that an operator can do about a finding.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     // Other findings have the steps.
-    /// Those of the catalog.
+    /// Takes the steps of the catalog.
     SeeCatalog,
-    /// Those of these hosts, or of their copies.
+    /// Takes the steps of these hosts, or of their copies.
     SeeHosts(Hosts),
-    /// Those of the log's quorum.
+    /// Takes the steps of the log's quorum.
     SeeQuorum,
 
     // Work on machines.
+    /// Starts these hosts.
     Start(Hosts),
     /// Starts the host of the primary that is missing.
     StartPrimary,
     /// Starts a host with an empty directory under the id of the one that is missing.
     StartSubstitute,
+    /// Finds out why the network does not reach these hosts.
     CheckLinks(Hosts),
     /// Finds out why the disk does not answer.
     CheckDisk(Hosts),
+    /// Adds space on the disks of these hosts.
     AddSpace(Hosts),
     /// Gives the host fewer calls, or more processors.
     Relieve(Hosts),
+    /// Starts a further host.
     AddHost,
     /// Kills and starts a host once it is ok to stop.
     Restart(NodeId),
-    /// Gives a host a new directory if it runs on an older copy, and the catalog serves on `later`.
+    /// Gives a host a new directory if it runs on an older copy.
     NewDirectory {
+        /// Host that may run on an older copy.
         host: NodeId,
+        /// Host with a later catalog, which has to serve there.
         later: NodeId,
+    },
+    /// Restarts these hosts with an archive.
+    SetArchive(Hosts),
+    /// Lets a state on disk be confirmed by the build that wrote it, or accepts the new build.
+    ConfirmBuild {
+        /// Hosts whose copy waits.
+        hosts: Hosts,
+        /// Build that first ran the commands.
+        former: String,
+        /// Build that has run them again.
+        present: String,
     },
 
     // Orders.
+    /// Lets a host join.
     Admit {
+        /// Its id.
         host: NodeId,
         /// Address at which to add it. `None` for a member, and unless it has asked this host, too.
         address: Option<String>,
     },
     /// Drains a host that is dead.
     Drain(NodeId),
+    /// Ends the drain of a host.
     Undrain(NodeId),
+    /// Removes a host from the cluster.
     Remove(NodeId),
     /// Names other hosts for a log.
     NameOtherHosts(LogId),
+    /// Gives these logs three copies.
     RaiseCopies(Vec<LogId>),
     /// Switches a kind of machine to its latest version.
     Switch(String),
+    /// Verifies the archive.
     Verify,
+    /// Drops a log whose restore cannot end.
     DropUnfinished(LogId),
 
     // These may discard writes, and say so.
-    /// Only if the silent hosts of the log are down.
+    /// Promotes a backup, but only if the silent hosts of the log are down.
     Promote {
+        /// Log without a primary.
         log: LogId,
+        /// Host of its most complete copy.
         host: NodeId,
     },
+    /// Leaves out a command that fails.
     SkipFailing {
+        /// Log that has the command.
         log: LogId,
+        /// Hosts on which it has failed.
         hosts: Hosts,
     },
+    /// Leaves out a command that does not end.
     SkipHanging {
+        /// Log that has the command.
         log: LogId,
+        /// Hosts on which it runs.
         hosts: Hosts,
     },
+    /// Restores a log from the copies that are left.
     Rescue {
+        /// Log that has lost its quorum.
         log: LogId,
+        /// Its lost and remaining copies.
         loss: Loss,
     },
+    /// Restores all logs into a new cluster, because the catalog has lost its quorum.
     RescueAll(Loss),
+    /// Restores a log from a backup or the archive.
     Restore {
+        /// Log that has lost all copies.
         log: LogId,
+        /// Hosts that had them.
         empty: Hosts,
     },
 
@@ -107,7 +145,7 @@ impl Step {
     }
 
     /// Returns the sentence for steps of which any will do. `None` if there are none.
-    pub(super) fn sentence(steps: &[Self], reader: Reader) -> Option<String> {
+    pub(super) fn sentence(steps: &[Self], reader: &Reader) -> Option<String> {
         let mut started = None;
         let mut parts = Vec::new();
         for step in steps {
@@ -130,17 +168,15 @@ impl Step {
         }
     }
 
-    fn words(&self, reader: Reader, started: Option<&Hosts>) -> String {
-        let own = match reader {
-            Reader::Library => None,
-            Reader::Server => self.for_server(),
-            Reader::Console => self.for_console(),
-        };
+    fn words(&self, reader: &Reader, started: Option<&Hosts>) -> String {
+        let own = reader.0.as_ref().and_then(|wording| wording.step(self));
         own.or_else(|| Some(self.words_after_start(started?)?.to_owned()))
-            .unwrap_or_else(|| self.for_library())
+            .unwrap_or_else(|| self.plain_words())
     }
 
-    fn for_library(&self) -> String {
+    /// Returns words that name no call, flag or command. For a skip or a rescue, they are only the
+    /// beginning, which a [`Wording`](super::Wording) continues with its way to take the step.
+    pub fn plain_words(&self) -> String {
         match self {
             Self::SeeCatalog => "take the steps for the catalog".to_owned(),
             Self::SeeHosts(hosts) => {
@@ -173,34 +209,25 @@ impl Step {
             Self::RaiseCopies(_) => RAISE_COPIES.to_owned(),
             Self::Switch(_) => SWITCH.to_owned(),
             Self::Verify => {
-                format!("{NO_DELETES}, and `Archive::verify` names the moments that are left")
+                "see that no rule or program deletes in the store. The cluster uploads the \
+                             present state again"
+                    .to_owned()
             }
+            Self::SetArchive(hosts) => format!("give {hosts} an archive"),
+            Self::ConfirmBuild { hosts, former, .. } => format!(
+                "if that lasts, start {hosts} with {former}, and stop it cleanly before the update"
+            ),
             Self::DropUnfinished(_) => "drop the unfinished log and restore it again".to_owned(),
             Self::Promote { host, .. } => format!(
                 "promote the copy on host {host}, which may discard the writes that only the \
                  primary had. {NONE_RUNS}"
             ),
-            Self::SkipFailing { hosts, .. } => format!(
-                "{OTHER_HALTS}. Otherwise call `Cluster::skip_command`, which shows this command, \
-                 and can restore the log without it. Or correct the state machine, and restart \
-                 {hosts} with it, never two at once. Keep the directories: no data is lost"
-            ),
-            Self::SkipHanging { hosts, .. } => format!(
-                "wait if the command is only slow. Otherwise call `Cluster::skip_command`, which \
-                 shows it, and can restore the log without it. Or correct the state machine, and \
-                 kill and restart {hosts} with it, never two at once"
-            ),
-            Self::Rescue { loss, .. } => format!(
-                "{}, rescue the log: stop host {best}, save the log there with \
-                 `Cluster::backup_stopped`, start host {best}, and call `restore_replacing`. That \
-                 discards the writes that only the lost copies had",
-                loss.warning(),
-                best = loss.best
-            ),
-            Self::RescueAll(loss) => format!(
-                "{}, rescue the logs into a new cluster: stop all hosts, save them with \
-                 `Archive::save_stopped`, start hosts on new directories, and call `restore_all`",
-                loss.warning()
+            Self::SkipFailing { .. } => OTHER_HALTS.to_owned(),
+            Self::SkipHanging { .. } => "wait if the command is only slow".to_owned(),
+            Self::Rescue { loss, .. } | Self::RescueAll(loss) => format!(
+                "keep the directory of {}, which has the remaining data. Unless {} can get the \
+                 former disks back",
+                loss.kept, loss.empty
             ),
             Self::Restore { empty, .. } => format!(
                 "unless {empty} can get the former disks back, restore a backup, or rescue the log \
@@ -209,116 +236,16 @@ impl Step {
             Self::ByHand(words) => words.clone(),
         }
     }
-
-    /// Returns the words with the server's flags and commands, where they differ.
-    fn for_server(&self) -> Option<String> {
-        Some(match self {
-            Self::SeeHosts(hosts) => format!("take the steps for {hosts}"),
-            Self::Undrain(host) => format!("order QUORATE DRAIN {host} OFF"),
-            Self::Remove(host) => format!("order QUORATE REMOVE {host}"),
-            Self::Promote { log, host } => {
-                format!(
-                    "promote the copy on host {host} with {} PROMOTE. {NONE_RUNS}",
-                    order_for(*log)
-                )
-            }
-            Self::SkipFailing { hosts, .. } => format!(
-                "{OTHER_HALTS}. Otherwise correct the state machine so that it applies this \
-                 command, and restart {hosts} with it, never two at once. Keep the directories: no \
-                 data is lost"
-            ),
-            Self::SkipHanging { hosts, .. } => format!(
-                "wait if the command is only slow. Otherwise correct the state machine, and kill \
-                 and restart {hosts} with it, never two at once"
-            ),
-            Self::Rescue { log, loss } => format!(
-                "{}, rescue the log: stop {kept}, save it with quorate-kv recover, then use restore \
-                 --replace-shard {log}",
-                loss.warning(),
-                kept = loss.kept
-            ),
-            Self::RescueAll(loss) => format!(
-                "{}, rescue the log into a new cluster: stop all hosts, and save each data set with \
-                 quorate-kv recover --database on {kept}. Use quorate-kv restore on new directories \
-                 for database 0, then create each other data set, and fill it with quorate-kv load",
-                loss.warning(),
-                kept = loss.kept
-            ),
-            _ => return None,
-        })
-    }
-
-    /// Returns the words for a console, where they differ. `lines.rs` has the commands.
-    fn for_console(&self) -> Option<String> {
-        Some(match self {
-            Self::Admit { host, .. } => format!(
-                "if host {host} belongs to this cluster, admit it as the status of each member \
-                 shows. Otherwise stop it"
-            ),
-            Self::Verify => {
-                format!("{NO_DELETES}. Verify the archive to see the moments that are left")
-            }
-            Self::SkipFailing { hosts, .. } => format!(
-                "{OTHER_HALTS}. Otherwise skip the command, which first shows it. Or restart \
-                 {hosts} with a corrected release, never two at once. Keep the directories: no data \
-                 is lost"
-            ),
-            Self::SkipHanging { hosts, .. } => format!(
-                "wait if the command is only slow. Otherwise skip it, which first shows it. Or \
-                 kill and restart {hosts} with a corrected release, never two at once"
-            ),
-            Self::Rescue { loss, .. } => format!(
-                "{}: stop host {best}, rescue its logs, start it again, and restore this log. That \
-                 discards the writes that only the lost copies had. The rescue fails for other logs \
-                 that have no copy there",
-                loss.warning(),
-                best = loss.best
-            ),
-            Self::RescueAll(loss) => format!(
-                "{}: stop all hosts, rescue the logs, move the directories of all hosts aside, \
-                 start the hosts, and restore all logs. That discards the writes that only the lost \
-                 copies had",
-                loss.warning()
-            ),
-            Self::Restore { empty, .. } => format!(
-                "unless {empty} can get the former disks back, restore the log. That discards the \
-                 writes that were not archived"
-            ),
-            _ => return None,
-        })
-    }
 }
 
 const RAISE_COPIES: &str = "unless that is intended, set the number of copies to 3";
 const SWITCH: &str =
     "switch to that version once you trust the release. Afterwards, no host can go back";
-const NO_DELETES: &str = "see that no rule or program deletes in the store. The cluster uploads the \
-                          present state again";
 
 /// Condition of a promotion. A host that is cut off takes the others for dead, and its copy would
 /// overwrite theirs.
-const NONE_RUNS: &str = "First see that no silent host of the log still runs";
+pub const NONE_RUNS: &str = "First see that no silent host of the log still runs";
 
 /// Steps for a copy that has halted through no fault of its command.
 pub(super) const OTHER_HALTS: &str =
     "if that reason is a full disk, add space, and if it is a damaged file, wait for the repair";
-
-/// Returns the start of a server's order for a log. Without the number of a shard, it would go to
-/// the first log.
-pub(super) fn order_for(log: LogId) -> String {
-    match log {
-        LogId::CATALOG => "QUORATE".to_owned(),
-        shard => format!("QUORATE SHARD {shard}"),
-    }
-}
-
-impl Loss {
-    /// Returns the words that precede a rescue.
-    fn warning(&self) -> String {
-        let Self { empty, kept, .. } = self;
-        format!(
-            "keep the directory of {kept}, which has the remaining data. Unless {empty} can get the \
-             former disks back"
-        )
-    }
-}

@@ -4,8 +4,7 @@ use std::fmt;
 
 use quorate_core::{NodeId, Policy, Protocol, WriteAck};
 
-use super::finding::Reader;
-use super::step::{OTHER_HALTS, WAIT, order_for};
+use super::step::{OTHER_HALTS, WAIT};
 use super::thresholds::STALL;
 use super::{Cause, Finding, Hosts, Loss, Remedy, Step};
 use crate::LogId;
@@ -19,29 +18,24 @@ struct Words {
     steps: Vec<Step>,
 }
 
-/// Makes a method from rows of the form `pattern => name, what, steps: […], by_hand: …, server: …,
-/// console: …;`. The last three are the words of a further [`Step::ByHand`] for each reader.
+/// Makes a method from rows of the form `pattern => name, what, steps: […], by_hand: …;`.
+/// The last part has the words of a further [`Step::ByHand`].
 macro_rules! table {
-    (impl $type:ident($reader:ident $(, $argument:ident: $kind:ty)*);
+    (impl $type:ident($($argument:ident: $kind:ty),*);
      $(rows $inner:pat => $rows:expr;)* ---
      $($row:pat $(if $guard:expr)? => $name:literal, $what:literal
-        $(, steps: $steps:expr)? $(, by_hand: $by_hand:literal)? $(, server: $server:literal)?
-        $(, console: $console:literal)?;)*) => {
+        $(, steps: $steps:expr)? $(, by_hand: $by_hand:literal)?;)*) => {
         impl $type {
             const NAMES: &[&str] = &[$($name),*];
 
-            fn words(&self, $reader: Reader, $($argument: $kind),*) -> Words {
+            fn words(&self, $($argument: $kind),*) -> Words {
                 match self {
                     $($inner => $rows,)*
                     $($row $(if $guard)? => Words::new(
                         $name,
                         format!($what),
                         table!(@steps $($steps)?),
-                        match $reader {
-                            $(Reader::Server => Some(format!($server)),)?
-                            $(Reader::Console => Some(format!($console)),)?
-                            _ => table!(@text $($by_hand)?),
-                        },
+                        table!(@text $($by_hand)?),
                     ),)*
                 }
             }
@@ -85,7 +79,7 @@ fn add_copies(logs: &[LogId], drained: Option<NodeId>, lacks_host: bool) -> Vec<
 }
 
 table! {
-    impl Trouble(reader, log: LogId, hosts: &Hosts, is_shared: bool);
+    impl Trouble(log: LogId, hosts: &Hosts, is_shared: bool);
     ---
     Self::Halted { why, .. } if is_shared => "halted", "it has failed on {hosts}: {why}",
         steps: [Step::SkipFailing { log, hosts: hosts.clone() }];
@@ -106,16 +100,13 @@ table! {
         "the copies' states differ since log index {since}, and no majority agrees on one",
         by_hand: "see that {hosts} all run. If they do, make `apply` deterministic, and restart them \
                one at a time. If the states still differ, restore the log from a backup, which \
-               discards the writes since that backup",
-        server: "see that {hosts} all run. If they do, add a member, so that a majority can decide";
+               discards the writes since that backup";
     Self::BuildUnconfirmed { former, present } => "build_unconfirmed",
         "the copy on {hosts} does not serve: it has run commands of {former} again with {present}, \
          and no copy has confirmed the result",
-        by_hand: "if that lasts, start {hosts} with {former}, and stop it cleanly before the update. \
-               Or accept that old writes may have other results, with `accept_build({present:?})`",
-        console: "if that lasts, start {hosts} with {former}, and stop it cleanly before the \
-                  update. Or accept that old writes may have other results, with the setting \
-                  accept-build = {present:?}";
+        steps: [Step::ConfirmBuild {
+            hosts: hosts.clone(), former: former.clone(), present: present.clone(),
+        }];
     Self::BuildChanged { former, present } => "build_changed",
         "the copy on {hosts} takes complete snapshots, as {present} has replaced {former}",
         by_hand: "wait until {hosts} has taken them, before you stop another host";
@@ -148,8 +139,7 @@ table! {
         by_hand: "check that {hosts} may write large objects to the store, and delete there";
     Self::NoArchive => "no_archive",
         "it is not archived, because its leader on {hosts} has no archive",
-        by_hand: "set `ClusterConfig::archive` on {hosts}",
-        console: "restart {hosts} with the setting archive";
+        steps: [Step::SetArchive(hosts.clone())];
     Self::Undecodable => "undecodable",
         "it cannot save its state on {hosts}, because the type does not decode what it has encoded",
         by_hand: "correct the serde attributes of the state, and restart {hosts} with that program";
@@ -158,27 +148,21 @@ table! {
          many files are open",
         steps: [Step::AddSpace(hosts.clone())], by_hand: "raise the limit on open files there";
     Self::DiskExhausted => "disk_full", "the disk of {hosts} is full, and has no room for entries",
-        steps: [Step::AddSpace(hosts.clone())], by_hand: "drop a log that has a copy there",
-        server: "move its shards elsewhere, as it takes no entries, not even deletes";
+        steps: [Step::AddSpace(hosts.clone())], by_hand: "drop a log that has a copy there";
     Self::DiskFull => "disk_full", "the disk of {hosts} is full",
-        steps: [Step::AddSpace(hosts.clone())], by_hand: "drop a log that has a copy there",
-        server: "delete keys while the log has a leader";
+        steps: [Step::AddSpace(hosts.clone())], by_hand: "drop a log that has a copy there";
     Self::MemoryFull => "memory_full", "the memory of {hosts} is full",
-        by_hand: "remove data, or give {hosts} more memory",
-        server: "delete keys, or raise --max-memory on {hosts}";
+        by_hand: "remove data, or give {hosts} more memory";
     Self::QuorumFull => "deletes_only", "it takes only deletes, as each quorum needs a full disk",
         by_hand: "add space on those of {hosts} whose disk is full, or remove data";
     Self::MemberMemoryFull => "deletes_only", "it takes only deletes, as a host's memory is full",
-        by_hand: "remove data, or add memory on those of {hosts} that are full",
-        server: "delete keys, or raise --max-memory on those of {hosts} that are full";
+        by_hand: "remove data, or add memory on those of {hosts} that are full";
     Self::FilesDamaged => "files_damaged", "the copy on {hosts} has damaged files",
         by_hand: "wait until it has replaced them, and check the disk of {hosts}";
     Self::CannotCatchUp | Self::Outpaces { .. } => "cannot_catch_up",
         "clients write faster than the data reaches {hosts}",
         by_hand: "widen the link to {hosts}, raise the limit on snapshot bytes per second, or write \
-               less",
-        server: "widen the link to {hosts}, raise --snapshot-bytes-per-second on the other \
-                 members, or write less";
+               less";
     Self::SlowsWrites { laggard } => "writes_slowed",
         "writes are slowed down, as host {laggard} gets the data more slowly than clients write",
         by_hand: "wait until host {laggard} has caught up";
@@ -222,9 +206,9 @@ table! {
 }
 
 table! {
-    impl Cause(reader, log: LogId, order: &str);
-    rows Self::Copy(host, trouble) => trouble.words(reader, log, &only(*host), false);
-    rows Self::Shared(hosts, trouble) => trouble.words(reader, log, hosts, true);
+    impl Cause(log: LogId);
+    rows Self::Copy(host, trouble) => trouble.words(log, &only(*host), false);
+    rows Self::Shared(hosts, trouble) => trouble.words(log, hosts, true);
     ---
     Self::Founding => "founding", "it is being founded";
     Self::FounderStarts(host) => "founding", "host {host} is starting";
@@ -239,12 +223,10 @@ table! {
         by_hand: "{advice}";
     Self::AllSilent { needed, missing } => "no_quorum",
         "it needs {needed} live copies, and has 0",
-        steps: [Step::Start(missing.clone())], server: "lose its keys with {order} GIVE-UP";
+        steps: [Step::Start(missing.clone())];
     Self::NoQuorum { needed, present, missing, are_silent: true } => "no_quorum",
         "it needs {needed} live copies, and has {present}",
-        steps: reach(missing.clone()),
-        server: "look at the page of each: a host that has lost its data is silent, too. Keep all \
-                 other directories then";
+        steps: reach(missing.clone());
     Self::NoQuorum { needed, present, missing, .. } => "no_quorum",
         "it needs {needed} live copies, and has {present}",
         steps: [Step::SeeHosts(missing.clone())];
@@ -273,10 +255,6 @@ table! {
     Self::NoPrimary { best: None } => "no_leader", "it has no primary",
         steps: [Step::StartPrimary],
         by_hand: "wait until the copies have told which one to promote";
-    Self::HearsNoLeader { host, is_learner: true, .. } if log == LogId::CATALOG => "no_leader",
-        "host {host} hears no leader",
-        by_hand: "check that a majority of the voters runs and reaches host {host}, and that QUORATE \
-               ADD has added it";
     Self::HearsNoLeader {
         host,
         is_learner: false,
@@ -289,7 +267,7 @@ table! {
         is_learner: false,
         policy: Policy { protocol: Protocol::PrimaryBackup, .. },
     } => "no_leader", "host {host} hears no leader",
-        by_hand: "start the primary, or order {order} PROMOTE on the most complete member";
+        by_hand: "start the primary, or promote the most complete member";
     Self::HearsNoLeader { host, .. } => "no_leader", "host {host} hears no leader",
         by_hand: "start a majority of the voters, and check their links to host {host}";
     Self::SealAwaitsCatalog => "sealed",
@@ -413,7 +391,7 @@ table! {
 
 // These continue the sentence of a cause, and their steps take the place of its steps.
 table! {
-    impl Remedy(reader, log: LogId);
+    impl Remedy(log: LogId);
     ---
     Self::Queued => "", ": the cluster moves the log when its turn comes";
     Self::AwaitsCopies => "", ", but waits until all are live";
@@ -456,12 +434,12 @@ impl Cause {
 
     /// Returns its name, for programs.
     pub fn name(&self) -> &'static str {
-        self.words(Reader::Library, LogId::CATALOG, "").name
+        self.words(LogId::CATALOG).name
     }
 
     /// Returns what it means.
     pub fn what(&self) -> String {
-        self.words(Reader::Library, LogId::CATALOG, "").what
+        self.words(LogId::CATALOG).what
     }
 }
 
@@ -473,20 +451,28 @@ impl Finding {
 
     /// Returns what the operator should do.
     pub fn next_step(&self) -> String {
-        Step::sentence(&self.steps(), self.reader).unwrap_or_else(|| WAIT.to_owned())
+        Step::sentence(&self.steps(), &self.reader).unwrap_or_else(|| WAIT.to_owned())
     }
 
     /// Returns the same as values. Any one of them will do, and without any, the operator waits.
-    #[doc(hidden)]
     pub fn steps(&self) -> Vec<Step> {
         self.words().steps
     }
 
     fn words(&self) -> Words {
         let log = self.about.log().unwrap_or(LogId::CATALOG);
-        let mut words = self.cause.words(self.reader, log, &order_for(log));
+        let mut words = self.cause.words(log);
+        if let Some(own) = self
+            .reader
+            .0
+            .as_ref()
+            .and_then(|wording| wording.by_hand(self))
+        {
+            words.steps.retain(|step| !matches!(step, Step::ByHand(_)));
+            words.steps.push(Step::ByHand(own));
+        }
         if let Some(remedy) = self.remedy {
-            let Words { what, steps, .. } = remedy.words(self.reader, log);
+            let Words { what, steps, .. } = remedy.words(log);
             words.what += &what;
             if matches!(self.trouble(), Some(Trouble::DiskHangs | Trouble::Deaf)) {
                 // That host runs.
@@ -509,6 +495,6 @@ impl fmt::Display for Finding {
         let Words { what, steps, .. } = self.words();
         let mark = if what.contains(": ") { ';' } else { ':' };
         f.write_str(&what)?;
-        Step::sentence(&steps, self.reader).map_or(Ok(()), |step| write!(f, "{mark} {step}"))
+        Step::sentence(&steps, &self.reader).map_or(Ok(()), |step| write!(f, "{mark} {step}"))
     }
 }

@@ -62,9 +62,11 @@ impl ClusterConfig {
             .repair(true);
         // All hosts may call one that is empty, and as many may wait to be added.
         host.node.links.strangers_max = 2 * Catalog::HOSTS_MAX;
+        let mut settings = Settings::new(id, record, seeds);
+        settings.wording = Some(std::sync::Arc::new(super::advice::Calls));
         Self {
             host,
-            settings: Settings::new(id, record, seeds),
+            settings,
             kinds: Kinds::default(),
             accepted_builds: Vec::new(),
             timing: DEFAULT_TIMING,

@@ -6,6 +6,7 @@
 //! All logs run the one state machine of `machine.rs`. Public methods are thin shells around
 //! functions that return a [`Pending`], because an `async fn` is compiled again in each program.
 
+mod advice;
 #[cfg(feature = "archive")]
 pub mod archive;
 mod backup;
@@ -40,7 +41,7 @@ use quorate_node::readiness::Readiness;
 use quorate_node::runtime::tasks::{Spawned, spawn, spawn_blocking};
 use quorate_node::runtime::{BoxFuture, blocking};
 use quorate_node::{Host, HostError, SessionConfig, StopReason};
-use quorate_placement::{Catalog, CopyId, Health, HostRecord, Keeper, ServiceTracker};
+use quorate_placement::{Catalog, CopyId, Health, HostRecord, Keeper, ServiceTracker, Wording};
 use quorate_transport::{ClientListener, Faults, Transport};
 use tokio::sync::watch;
 use tracing::Instrument;
@@ -92,8 +93,8 @@ pub struct Cluster(Arc<Handle>);
 struct Handle {
     host: Host,
     record: HostRecord,
-    /// Start of each command line of its console.
-    console: OnceLock<String>,
+    /// Words of its console.
+    console: OnceLock<Arc<dyn Wording>>,
     timeouts: SessionConfig,
     front: Arc<Front>,
     logs: Arc<Logs>,
@@ -259,11 +260,11 @@ impl Cluster {
         }
     }
 
-    /// Lets the health and the page of this host word their next steps for `quorate-console`, and
-    /// give each its [line to paste](crate::Finding::commands). `command` is the start of those
-    /// lines, such as `shop --dir /srv/shop`. Only the first call counts.
-    pub fn advise_console(&self, command: impl Into<String>) {
-        self.0.console.get_or_init(|| command.into());
+    /// Lets the health and the page of this host word their next steps for a console, and give each
+    /// its [line to paste](crate::Finding::commands). `quorate-console` calls this. Only the first
+    /// call counts.
+    pub fn advise_console(&self, wording: impl Wording + 'static) {
+        self.0.console.get_or_init(|| Arc::new(wording));
     }
 
     /// Waits until all logs serve and [are in place](Health::is_settled), however long that takes.

@@ -10,6 +10,7 @@ use quorate_placement::{
 use super::status::Fields;
 use crate::catalog::ClusterCatalog;
 use crate::reconciler::{Goals, Need, failures};
+use crate::server::advice;
 use crate::server::shard::Shard;
 use crate::server::shard::router::Router;
 use crate::server::support::lock;
@@ -29,7 +30,7 @@ impl ClusterHealth {
         let health = lock(&router.view.of_keeper).clone().unwrap_or_default();
         let mut health = Arc::unwrap_or_clone(health);
         let mut more = match known.zip(keeping.goals.get()) {
-            Some((known, _)) if known.placement.is_inherited => vec![Finding::of_server(
+            Some((known, _)) if known.placement.is_inherited => vec![advice::finding(
                 Subject::Cluster,
                 Cause::InheritedCatalog,
                 Level::Note,
@@ -44,11 +45,7 @@ impl ClusterHealth {
                 host,
                 slots: slots.to_string(),
             };
-            more.push(Finding::of_server(
-                Subject::Log(id.into()),
-                cause,
-                Level::Down,
-            ));
+            more.push(advice::finding(Subject::Log(id.into()), cause, Level::Down));
         }
         for (database, why) in lock(&keeping.taken_ports).clone() {
             let cause = Cause::PortTaken {
@@ -56,11 +53,7 @@ impl ClusterHealth {
                 database,
                 why,
             };
-            more.push(Finding::of_server(
-                Subject::Host(host),
-                cause,
-                Level::Degraded,
-            ));
+            more.push(advice::finding(Subject::Host(host), cause, Level::Degraded));
         }
         health.add(more);
         Some(Self(health))
@@ -111,7 +104,7 @@ fn of_shards(
             Need::Spread | Need::Split => "split",
         };
         let need = need.to_string();
-        Finding::of_server(
+        advice::finding(
             Subject::Log(id.into()),
             Cause::ShardNeed { goal, need, undone },
             level,
@@ -132,7 +125,7 @@ fn of_hosts(known: &ClusterCatalog, health: &Health) -> impl Iterator<Item = Fin
                 is_leaving: state == HostState::Leaving,
             },
         };
-        Some(Finding::of_server(Subject::Host(id), cause, Level::Note))
+        Some(advice::finding(Subject::Host(id), cause, Level::Note))
     })
 }
 

@@ -11,6 +11,7 @@ use quorate_replica::SnapshotFetch;
 use tokio::time::sleep;
 
 use crate::KvStore;
+use crate::server::advice;
 
 /// Time between two lines of the log about one fetch, in seconds.
 const LOG_EVERY: u32 = 5;
@@ -33,6 +34,7 @@ impl Diagnosis {
                 next_step: "none".to_owned(),
             };
         };
+        let worst = &worst.clone().worded(advice::wording());
         let (rank, name) = rank_and_name(worst);
         let next_step = match worst.trouble() {
             Some(Trouble::Fetching { .. }) => format!("wait: {}", worst.what()),
@@ -100,7 +102,7 @@ pub(crate) async fn log_fetches(node: &Node<KvStore>) -> Infallible {
         if attempt > 1 {
             let own = node.look(|copy| copy.id);
             let cause = Cause::Copy(own, Trouble::CannotCatchUp);
-            let why = Finding::of_server(Subject::Host(own), cause, Level::Degraded);
+            let why = advice::finding(Subject::Host(own), cause, Level::Degraded);
             tracing::warn!("this member cannot catch up; it has {progress}; {why}");
         } else {
             tracing::info!("catching up: this member has {progress}");

@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::KvStore;
 use crate::server::admin::status::history;
+use crate::server::advice;
 use crate::server::shard::node::Backing;
 use crate::server::shard::router::Router;
 use crate::server::support::lock;
@@ -20,7 +21,7 @@ use crate::server::support::lock;
 /// Keeps the view of the first log and the report of this member up to date. Never returns.
 pub(crate) async fn keep_view(router: &Router<Backing>) -> Infallible {
     let node = &router.first.member.node;
-    let mut tracker = FirstLogTracker::default();
+    let mut tracker = FirstLogTracker::new(advice::wording());
     let mut leadership = node.leadership();
     let mut peers = Vec::new();
     let mut logged = BTreeSet::new();

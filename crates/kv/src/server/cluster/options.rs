@@ -11,6 +11,7 @@ use quorate_placement::{HostRecord, Settings};
 use crate::KvStore;
 use crate::catalog::{ClusterCatalog, DataSet};
 use crate::reconciler::Goals;
+use crate::server::advice;
 
 /// Settings of a [`Server`](crate::server::Server) for a cluster with data sets and shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,6 +99,7 @@ impl ClusterOptions {
         settings.reuses_id = self.reuses_id;
         settings.kinds.insert(ClusterCatalog::KIND.to_owned());
         // An empty first log listens by itself.
+        settings.wording = Some(advice::wording());
         (settings.is_embedded, settings.listens) =
             (true, self.manages && status.log.last > Position::ZERO);
         settings

@@ -112,7 +112,7 @@ fn another_history_is_reported_and_stops_only_a_lone_host_that_it_counts_on() {
 
 /// Returns a message without what follows it, as release 0.1.2 sends it.
 fn without_details(message: &Message) -> Vec<u8> {
-    postcard::to_extend(message, Vec::new()).expect("it can be encoded")
+    postcard::serialize_with_flavor(message, Vec::new()).expect("it can be encoded")
 }
 
 #[test]
@@ -122,7 +122,9 @@ fn a_host_of_an_old_release_counts_as_silent_and_the_health_names_the_step() {
     let of_0_1_2 = without_details(&Message::Report(1, old.clone().into()));
     old.copies.clear();
     let mut of_0_1_3 = without_details(&Message::Report(1, old.into()));
-    of_0_1_3.extend(postcard::to_extend(&details(), Vec::new()).expect("it can be encoded"));
+    of_0_1_3.extend(
+        postcard::serialize_with_flavor(&details(), Vec::new()).expect("it can be encoded"),
+    );
     for bytes in [of_0_1_2, of_0_1_3] {
         let mut bench = Bench::new(None, |_| {});
         bench.run(1);

@@ -15,6 +15,8 @@ use quorate_placement::{
 };
 use quorate_replica::Clock;
 
+use crate::server::advice;
+
 pub(super) const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 /// Last log index of each copy.
 pub(super) const LAST: Position = Position(9);
@@ -98,6 +100,7 @@ impl Scene {
         let mut settings = Settings::new(NodeId(id), HostRecord::at("a"), seeds.into());
         settings.listens = false;
         settings.is_embedded = self.kind == Kind::Seeds;
+        settings.wording = settings.is_embedded.then(advice::wording);
         settings.kinds.insert(MACHINE.into());
         settings.versions.insert(MACHINE.into(), 1);
         let host = Host {
@@ -106,7 +109,7 @@ impl Scene {
             records: BTreeMap::new(),
             local: Local::default(),
             follows_catalog: true,
-            tracker: FirstLogTracker::default(),
+            tracker: FirstLogTracker::new(advice::wording()),
             as_peer: Default::default(),
         };
         self.hosts.insert(NodeId(id), host);
@@ -169,7 +172,7 @@ impl Scene {
 
     /// Adds a finding that no record of this release shows.
     pub(super) fn add(&mut self, about: Subject, cause: Cause, level: Level) {
-        self.added.push(Finding::of_server(about, cause, level));
+        self.added.push(advice::finding(about, cause, level));
     }
 
     pub(super) fn health(&self, id: NodeId) -> Health {
@@ -179,7 +182,7 @@ impl Scene {
         };
         health.add(self.added.clone());
         if self.has_console {
-            health.word_for_console("ledger");
+            health.word_for_console(&advice::wording());
         }
         health
     }
