@@ -26,6 +26,9 @@
 //! wait until the driver calls [`Replica::apply`], so that a backlog does not delay heartbeats.
 //!
 //! A request ends with a reply, with a [`RequestError`] that says that it had no effect, or with [`RequestError::Unknown`].
+//!
+//! [`RequestError`]: quorate_core::RequestError
+//! [`RequestError::Unknown`]: quorate_core::RequestError::Unknown
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -69,7 +72,7 @@ use core::fmt::{self, Debug};
 use quorate_core::parts::MemberMap;
 use quorate_core::{
     Configuration, Epoch, Input, Instant, Outbox, Output, Position, Rejection, ReplicatedLog,
-    RequestError, RoleKind, SenderInfo, Serial, SnapshotMeta, StateMachine, Status, Ticket,
+    RoleKind, SenderInfo, Serial, SnapshotMeta, StateMachine, Status, Ticket,
 };
 
 use self::comparison::Comparison;
@@ -479,11 +482,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.name_all_concerns();
             out.push(Effect::Configured(self.leading.told.clone()));
         }
-    }
-
-    fn no_leader(&self) -> RequestError {
-        let Status { leader, epoch, .. } = self.leading.status;
-        RequestError::NotLeader { leader, epoch }
     }
 
     const fn view(&self) -> LogView<'_, L> {

@@ -226,14 +226,10 @@ impl Disks {
 
     /// Returns the room in memory of this member and of those that it has heard in the last 2 s,
     /// as far as they have a limit.
-    fn memory_room<L: ReplicatedLog>(
-        &self,
-        view: &LogView<'_, L>,
-        now: Instant,
-    ) -> impl Iterator<Item = (NodeId, u64)> {
+    fn memory_room(&self, own: NodeId, now: Instant) -> impl Iterator<Item = (NodeId, u64)> {
         let told = self.told.iter();
         let told = told.filter_map(move |(id, report)| Some((*id, report.memory_room(now)?)));
-        told.chain(self.memory_room.map(|bytes| (view.id(), bytes)))
+        told.chain(self.memory_room.map(|bytes| (own, bytes)))
     }
 
     /// Returns the space on the disks and in memory.
@@ -246,7 +242,7 @@ impl Disks {
             let is_full_member = |(id, room)| room == 0 && view.configuration().contains(id);
             (
                 is_quorum_full,
-                self.memory_room(view, now).any(is_full_member),
+                self.memory_room(view.id(), now).any(is_full_member),
             )
         } else {
             let leader = view.status().leader.and_then(|id| told.get(&id));
@@ -475,6 +471,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Returns the space on the disks and in memory.
     pub fn disk_space(&self, now: Instant) -> DiskSpace {
         self.disks.space(&self.view(), now)
+    }
+
+    /// Returns the room in memory of each member that has a limit and was heard recently.
+    pub fn memory_room(&self, now: Instant) -> impl Iterator<Item = (NodeId, u64)> {
+        self.disks.memory_room(self.config.id, now)
     }
 
     pub(super) const fn loading(&self) -> Loading {

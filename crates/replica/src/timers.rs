@@ -46,7 +46,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             out.push(Effect::Send { to, parcel });
         });
         self.leading.orders.give_up_overdue(now, out);
-        let failure = self.no_leader();
+        let failure = self.view().no_leader();
         let mut fail = |ticket, failure| out.push(Effect::Fail { ticket, failure });
         self.writes.expire(now, failure, &mut fail);
         let applied = self.state.applied;

@@ -1,6 +1,6 @@
 //! Read-only access to the log, for the parts of a replica that keep their own state.
 
-use quorate_core::{Configuration, NodeId, ReplicatedLog, RoleKind, Status};
+use quorate_core::{Configuration, NodeId, ReplicatedLog, RequestError, RoleKind, Status};
 
 use crate::{Leading, ReplicaConfig};
 
@@ -32,6 +32,12 @@ impl<'a, L: ReplicatedLog> LogView<'a, L> {
 
     pub(crate) fn leads(&self) -> bool {
         self.leading.status.role == RoleKind::Leader
+    }
+
+    /// Returns the error that sends a client to the leader, if one is known.
+    pub(crate) const fn no_leader(&self) -> RequestError {
+        let Status { leader, epoch, .. } = self.leading.status;
+        RequestError::NotLeader { leader, epoch }
     }
 
     /// Returns `true` if the disk has room for entries.
