@@ -9,7 +9,7 @@ use quorate_raft::{Raft, RaftConfig};
 use quorate_transport::{MemoryNetwork, Network};
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{Cluster, Counters, count, increment, status, until};
+use crate::harness::{Cluster, Counters, count, increment, status, until, within};
 
 #[tokio::test]
 async fn three_members_commit_and_every_one_of_them_reads_it() {
@@ -85,6 +85,21 @@ async fn commands_of_tasks_that_are_ready_together_share_records() {
     until(&leader, |status| status.commands_open == 200).await;
     let records = status(&leader).journal.written.0 - before.0;
     assert!(records < 50, "{records} records");
+}
+
+#[tokio::test]
+async fn the_status_wakes_its_receivers_and_outlasts_the_member() {
+    let cluster = Cluster::start(1).await;
+    let only = cluster.member(NodeId(1)).clone();
+    until(&only, |status| status.log.leader == Some(NodeId(1))).await;
+    let mut changes = only.status();
+    changes.mark_unchanged();
+    let position = increment(&only, "a").await.unwrap().position;
+    within(changes.changed()).await.unwrap();
+    cluster.stop().await;
+    let last = only.status().borrow().clone();
+    assert_eq!(last.id, NodeId(1));
+    assert!(last.applied >= position && last.log.committed >= position);
 }
 
 #[tokio::test]
