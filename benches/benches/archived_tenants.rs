@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
-use quorate::archive::object_store::memory::InMemory;
-use quorate::archive::object_store::path::Path;
-use quorate::archive::object_store::{ObjectMeta, ObjectStore};
+use object_store::memory::InMemory;
+use object_store::path::Path;
+use object_store::{ObjectMeta, ObjectStore};
 use quorate::archive::{Archive, Offline, object_store as os};
 use quorate::{Client, Cluster, ClusterConfig, LogSpec, Queryable, TestCluster};
 use quorate_core::{ApplyContext, TypedStateMachine};

@@ -171,6 +171,7 @@ impl Batch {
     }
 
     /// Creates the no-op with which `member` asks to be readmitted.
+    #[doc(hidden)]
     pub fn readmission(member: NodeId, attempt: Serial) -> Self {
         Self::noop_of(CommandId {
             origin: member,
@@ -337,6 +338,7 @@ impl Batch {
     }
 
     /// Returns the header of this batch, without the body.
+    #[doc(hidden)]
     pub fn header(&self) -> BatchHeader {
         BatchHeader {
             label: self.label(),

@@ -45,21 +45,22 @@ mod settings;
 mod state;
 mod store;
 
-pub use engine::*;
+pub use engine::{
+    Accepting, Answer, ArchiveStatus, Arrival, CopyStatus, Counters, Driver, End, Engine,
+    EngineConfig, Inputs, Io, JournalStatus, Notice, Outgoing, Request, RuntimeLimits, Shares,
+    SnapshotFailure, SnapshotIo, SnapshotTask, SnapshotWorker, Unsaved, Update, WriteKind,
+    load_snapshot, panic_message,
+};
 pub use error::RecoveryError;
 pub use history::{
     Admission, Credentials, Ending, FoundingError, HistoryId, HistoryStatus, Outcome, Standing,
     StoredHistory, View, open_beside_first_log,
 };
 pub use logs::{
-    FrameHeader, Greeting, InvalidName, LogDirectory, LogDisk, LogFrame, LogName, LogPeers,
-    OpenedLogs, Pressure, SharedJournal, StoppedDirectory, on_grid,
+    FrameHeader, Greeting, HostHeartbeats, HostTick, InvalidName, LogDirectory, LogDisk, LogFrame,
+    LogName, LogPeers, OpenedLogs, Pressure, SharedJournal, StoppedDirectory, on_grid,
 };
-#[doc(hidden)]
-pub use logs::{HostHeartbeats, HostTick};
 pub use repair::{Failure, NoRepair, Repairs, repair};
 pub use settings::{Environment, Settings};
-#[doc(hidden)]
-pub use state::{KeptNote, KeptState};
-pub use state::{Load, LoadedState, Restore};
+pub use state::{KeptNote, KeptState, Load, LoadedState, Restore};
 pub use store::{Recovered, Store};

@@ -44,7 +44,6 @@ pub struct Settings {
     /// `true` if the log is in a catalog that was not inherited from a former format. Sessions then
     /// get random ids although some members were never heard, and it is up to the catalog to begin
     /// a lost log in memory again. Default: `false`.
-    #[doc(hidden)]
     pub has_catalog: bool,
     /// `false` if a sole founder founds at once although it `repairs`.
     pub(crate) listens: bool,

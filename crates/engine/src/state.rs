@@ -39,7 +39,6 @@ pub struct LoadedState<D: Disk, S> {
 }
 
 /// Machine that was kept at a clean stop.
-#[doc(hidden)]
 pub struct KeptState<S> {
     /// The machine.
     pub machine: S,
@@ -48,7 +47,6 @@ pub struct KeptState<S> {
 }
 
 /// Description of a machine that was kept, and of the directory to which it belongs.
-#[doc(hidden)]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct KeptNote {
     // A snapshot's description has only 32 bits of checksum to tell it from that of another log.
@@ -71,7 +69,6 @@ impl KeptNote {
 impl<D: Disk> Store<D> {
     /// Loads the state as [`Self::load_state`] does, but skips the reading if the machine that was
     /// `kept` has the state of the newest snapshot. Otherwise that machine is dropped first.
-    #[doc(hidden)]
     pub fn load_kept_state<S: StateMachine>(
         &self,
         empty: S,

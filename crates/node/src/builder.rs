@@ -141,6 +141,7 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Cancel safety
     /// Not safe to cancel: work on the directory may go on, and keep it locked until that ends.
+    #[doc(hidden)]
     pub async fn start_with<L>(
         config: NodeConfig,
         log: impl FnOnce(Life) -> L::Config + Send + 'static,
@@ -161,6 +162,7 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Cancel safety
     /// Not safe to cancel: work on the directory may go on, and keep it locked until that ends.
+    #[doc(hidden)]
     pub async fn start_on<D, L>(
         disk: D,
         config: NodeConfig,
@@ -183,6 +185,7 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Cancel safety
     /// Not safe to cancel: work on the directory may go on, and keep it locked until that ends.
+    #[doc(hidden)]
     pub async fn start_with_on<D, L>(
         disk: D,
         config: NodeConfig,

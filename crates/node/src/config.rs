@@ -41,10 +41,13 @@ pub struct NodeConfig {
     pub journal: JournalConfig,
     /// Settings of the replica. `id` and `life` are set at the start. `budget` limits the memory of the whole member:
     /// its queues, its links and its log.
+    #[doc(hidden)]
     pub replica: ReplicaConfig,
     /// Settings of the links to other members.
+    #[doc(hidden)]
     pub links: LinkConfig,
     /// Limits of the runtime.
+    #[doc(hidden)]
     pub pace: RuntimeLimits,
 }
 
@@ -92,6 +95,7 @@ impl NodeConfig {
     }
 
     /// Checks that the settings are valid and fit together. The transport checks its own limits when it binds.
+    #[doc(hidden)]
     pub fn check(&self) -> Result<(), ConfigError> {
         self.journal.validate().map_err(ConfigError::Journal)?;
         if self.id == NodeId::ZERO {

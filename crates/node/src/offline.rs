@@ -42,6 +42,7 @@ pub struct StoppedMember<S> {
     /// Id of the member.
     pub id: NodeId,
     /// Place of the directory in the history of its cluster.
+    #[doc(hidden)]
     pub history: StoredHistory,
     /// `true` if these are the files that a repair has set aside.
     pub is_set_aside: bool,

@@ -29,10 +29,8 @@ pub struct Local {
     pub refusals: BTreeSet<String>,
     /// Number of the work that waits for the disk of this host, if there is any. It stays the same
     /// for as long as the disk finishes nothing.
-    #[doc(hidden)]
     pub disk_work: Option<u64>,
     /// Copies whose states may differ from those of the last turn. `None` for all.
-    #[doc(hidden)]
     pub changed: Option<Vec<CopyId>>,
 }
 
@@ -49,10 +47,8 @@ pub struct CopyState {
     /// Reason for which it did not open, has ended, or applies no more commands.
     pub failure: Option<String>,
     /// Command that keeps it from opening.
-    #[doc(hidden)]
     pub halted: Option<Halted>,
     /// Time for which its opening has been within one command.
-    #[doc(hidden)]
     pub opening_stuck_for: Duration,
 }
 
@@ -89,10 +85,8 @@ pub struct LogState {
     /// the copy.
     pub peers: Vec<Peer>,
     /// Value of the program that all hosts get in their health. The server says where to split.
-    #[doc(hidden)]
     pub hint: Option<u32>,
     /// `true` while the program refuses clients, because it has to read the catalog first.
-    #[doc(hidden)]
     pub awaits_catalog: bool,
     /// Last log index that it has applied. Default: the commit index.
     pub applied: Position,
@@ -101,7 +95,6 @@ pub struct LogState {
     /// Mode that [`Task::SetMode`] has set since it was last opened or repaired.
     pub mode: Option<ReplicationMode>,
     /// Record from which the other fields are filled. New facts go only there.
-    #[doc(hidden)]
     pub copy: CopyStatus,
 }
 
@@ -128,7 +121,6 @@ impl LogState {
     }
 
     /// Returns the state of the copy with this record.
-    #[doc(hidden)]
     pub fn of(copy: CopyStatus, configuration: Arc<Configuration>) -> Self {
         let history = copy.history.as_ref().and_then(|history| history.id);
         Self {
@@ -205,7 +197,6 @@ pub struct Peer {
 
 impl Peer {
     /// Returns `true` unless the link between the leader and this member counts as cut.
-    #[doc(hidden)]
     pub fn answers(&self) -> bool {
         self.silent_for < LINK_CUT
     }
@@ -268,16 +259,12 @@ pub enum Task {
     /// Gives all its links this mode.
     SetMode(ReplicationMode),
     /// Proposes the seal of the generation with this number.
-    #[doc(hidden)]
     Seal(u32),
     /// Tells it of a later generation.
-    #[doc(hidden)]
     Succeed(Arc<Generation>),
     /// Says whether a seal is planned, before which it has to store a snapshot.
-    #[doc(hidden)]
     ExpectSeal(bool),
     /// Tells a leader which hosts are going to vote.
-    #[doc(hidden)]
     ExpectVoters(Vec<NodeId>),
 }
 
@@ -296,9 +283,7 @@ pub struct Opening {
     /// `true` if an empty copy founds the log with those voters. Otherwise it joins them.
     pub founds: bool,
     /// Number of the log's latest generation.
-    #[doc(hidden)]
     pub generation: u32,
     /// `false` while the catalog is inherited, so that the log does not follow it yet.
-    #[doc(hidden)]
     pub has_catalog: bool,
 }

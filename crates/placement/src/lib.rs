@@ -32,7 +32,6 @@ mod downtime;
 mod driver;
 mod heard;
 mod keeper;
-#[doc(hidden)]
 pub mod metrics;
 mod planner;
 mod report;
@@ -40,30 +39,19 @@ mod settings;
 mod trouble;
 mod view;
 
+pub use backoff::pause_after;
 pub use catalog::{
     Catalog, Change, ChangeState, CopyId, HostEntry, HostRecord, HostState, Log, LogId, LogSpec,
-    Order, Outcome, ReadCopies,
+    Order, Outcome, ReadCopies, Succession,
 };
 pub use driver::{Action, CopyState, Local, LogState, Opening, Peer, Task};
 pub use keeper::Keeper;
 pub use planner::{Forecast, Goal, UnmetGoal};
 pub use report::{Archived, Standing};
-pub use settings::Settings;
-pub use view::{
-    CommandLine, CopyHealth, Finding, Health, HostHealth, KindHealth, Level, LogHealth, NONE_RUNS,
-    Wording,
-};
-
-#[doc(hidden)]
-pub use backoff::pause_after;
-#[doc(hidden)]
-pub use catalog::Succession;
-#[doc(hidden)]
-pub use settings::{ArchiveSettings, Timing};
-#[doc(hidden)]
+pub use settings::{ArchiveSettings, Settings, Timing};
 pub use trouble::Trouble;
-#[doc(hidden)]
 pub use view::{
-    Availability, Cause, CopyReadiness, Excuse, FirstLog, FirstLogTracker, Hosts, LocalLog, Loss,
-    MemberReport, Recovery, Remedy, Service, ServiceTracker, Step, Subject,
+    Availability, Cause, CommandLine, CopyHealth, CopyReadiness, Excuse, Finding, FirstLog,
+    FirstLogTracker, Health, HostHealth, Hosts, KindHealth, Level, LocalLog, LogHealth, Loss,
+    MemberReport, NONE_RUNS, Recovery, Remedy, Service, ServiceTracker, Step, Subject, Wording,
 };

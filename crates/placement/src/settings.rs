@@ -51,14 +51,11 @@ pub struct Settings {
     /// Words of the front end for next steps. Default: plain words.
     pub wording: Option<Arc<dyn Wording>>,
     /// `None` if the program is built without archives.
-    #[doc(hidden)]
     pub archive: Option<ArchiveSettings>,
     /// Timing of the logs, for comparing it between the hosts.
-    #[doc(hidden)]
     pub timing: Option<Timing>,
     /// `true` if no other cluster and no older directory can exist, so that the host listens for
     /// neither. It also takes its turns more often.
-    #[doc(hidden)]
     pub is_for_tests: bool,
 }
 
@@ -107,7 +104,6 @@ impl Settings {
 }
 
 /// Facts about its archive that a host tells the others. Its fields never change.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveSettings {
     /// Time for which it keeps old moments. Zero if it has no archive.

@@ -9,8 +9,11 @@ use crate::LogState;
 /// Trouble of one copy. `view/words.rs` says what each means.
 ///
 /// Reports carry them, so new variants go to the end.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[allow(
+    missing_docs,
+    reason = "the table in `view/words.rs` has the words for each"
+)]
 pub enum Trouble {
     /// Stands for any variant of a later release.
     Unknown,

@@ -57,8 +57,8 @@
 //! | `quorate-journal` | records and snapshots on disk |
 //! | `quorate-transport` | connections between members |
 //!
-//! The other crates below this one are internal. What these pages do not show may change in any
-//! release.
+//! A few types of errors and settings come only from those crates. The other crates below this one
+//! are internal. What these pages do not show may change in any release.
 #![forbid(unsafe_code)]
 // `clippy.toml` lists the ways around the seams of the simulation.
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
@@ -67,6 +67,7 @@ mod cluster;
 pub mod core;
 pub mod journal;
 pub mod node;
+pub mod raft;
 mod remote;
 #[cfg(feature = "simulation")]
 pub mod simulation;

@@ -3,8 +3,8 @@
 
 pub use quorate_engine::{Ending, FoundingError, HistoryStatus, InvalidName, Standing};
 pub use quorate_node::{
-    Backup, HostStatus, Leadership, LogFailure, NodeStatus, PeerProgress, Promoted, StartError,
-    StateComparison, StoppedLogs, StoppedMember, Transferred, create_from_state,
+    Backup, ConfigError, HostStatus, Leadership, LogFailure, NodeStatus, PeerProgress, Promoted,
+    StartError, StateComparison, StoppedLogs, StoppedMember, Transferred, create_from_state,
 };
 #[cfg(feature = "metrics")]
 pub use quorate_node::{serve_metrics, serve_metrics_of_logs};

@@ -69,7 +69,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Returns how many bytes [`Self::apply`] has before it, also of a snapshot with entries.
-    #[doc(hidden)]
     pub fn unapplied_bytes(&self) -> u64 {
         self.backlog.bytes + self.installing.replay_bytes()
     }
@@ -82,7 +81,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Does the same for a machine that has failed between two commands, for example in a query.
-    #[doc(hidden)]
     pub fn halted_between_commands(&self) -> Option<Halted> {
         let reason = self.state.machine.halted()?;
         // That machine is about to be replaced.

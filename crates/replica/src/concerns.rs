@@ -72,14 +72,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Lets the next [`Self::flush_named`] run all concerns.
-    #[doc(hidden)]
     pub const fn name_all_concerns(&mut self) {
         self.due = Concerns::ALL;
     }
 
     /// Does what [`Self::flush`] does. Commands, reads, messages and events name their concerns by themselves. After any
     /// other call that changes the replica, the driver has to [name all](Self::name_all_concerns).
-    #[doc(hidden)]
     pub fn flush_named(&mut self, clock: Clock, out: &mut Effects<L, S>) {
         let now = clock.now;
         // A concern can name others. Those before it in this order get their turn in the next flush.
@@ -172,7 +170,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Runs the concerns that are not due, and describes the work that they had. Any is a bug. It is for simulations.
-    #[doc(hidden)]
     pub fn skipped_work(&mut self, clock: Clock) -> Option<String> {
         let (due, mut out) = (self.due, Effects::<L, S>::new());
         let (now, deadline) = (clock.now, self.deadline());

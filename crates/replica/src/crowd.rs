@@ -90,13 +90,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Lets a [crowded](Self::set_crowded) log save turns. The driver has to [tell](Self::note_reader) of all who look at its
     /// state other than by a read.
-    #[doc(hidden)]
     pub const fn save_turns(&mut self) {
         self.crowd.may_save_turns = true;
     }
 
     /// Notes that somebody reads or watches the state. A follower asks for the commit that its leader may hold back.
-    #[doc(hidden)]
     pub fn note_reader(&mut self, now: Instant) {
         if !self.crowd.may_save_turns {
             return;
@@ -109,7 +107,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Returns `true` if the end of a sync can wait for the next input, because that comes before any commit.
-    #[doc(hidden)]
     pub fn defers_sync(&self) -> bool {
         self.crowd.awaits_first_answer && self.leads()
     }

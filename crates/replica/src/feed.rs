@@ -186,7 +186,6 @@ pub struct AppliedCommands {
 
 impl AppliedCommands {
     /// Returns the commands of a page, without those at the `skipped` log indexes.
-    #[doc(hidden)]
     pub fn from_parts(page: EntryPage, skipped: Ranges) -> Self {
         Self {
             next: page.last().next(),
@@ -197,7 +196,6 @@ impl AppliedCommands {
     }
 
     /// Returns all its entries, and the log indexes of those that had no effect.
-    #[doc(hidden)]
     pub fn into_parts(self) -> (EntryPage, Ranges) {
         let Self { before, runs, .. } = self;
         (EntryPage { before, runs }, self.skipped)
@@ -233,7 +231,6 @@ impl AppliedCommands {
     ///
     /// The first has index zero, and the time of the entry before these: zero if the log has
     /// dropped it. An entry without a time counts as having that of the one before it.
-    #[doc(hidden)]
     pub fn times(&self) -> impl Iterator<Item = (Position, Timestamp)> {
         let runs = self.runs.iter();
         let times = runs.map(|run| (run.first, run.batch.label().time));
@@ -245,7 +242,6 @@ impl AppliedCommands {
 }
 
 /// Applied commands that the log has dropped, and that the driver may find among the entries on disk.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct StoredCommands {
     /// Log index of the first entry.
@@ -282,13 +278,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Returns the memory of the entries that are kept for feeds beside the log, in bytes.
-    #[doc(hidden)]
     pub const fn feed_bytes(&self) -> u64 {
         self.former_entries.bytes
     }
 
     /// Returns where to read on after [`Self::applied_commands`] has returned `None`.
-    #[doc(hidden)]
     pub fn stored_commands(&self, from: Position) -> Option<StoredCommands> {
         let (skipped, first) = (&self.state.bookkeeping.skipped, from.max(Position(1)));
         let upto = self.snapshots.newest()?;
@@ -353,7 +347,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Returns the stamp of the last applied entry. `None` while the state cannot be used.
-    #[doc(hidden)]
     pub fn applied_stamp(&self) -> Option<EntryStamp> {
         self.applied_for_reads().map(|_| EntryStamp {
             epoch: self.state.epoch,

@@ -94,7 +94,6 @@ use self::read::rounds::Reads;
 pub use self::reserve::SharedSegment;
 pub use self::rest::HostContact;
 use self::saves::Saves;
-#[doc(hidden)]
 pub use self::session::table::SessionLimits;
 pub use self::snapshot::fetch_progress::SnapshotFetch;
 pub use self::snapshot::image::{Restored, SnapshotStream};
@@ -329,7 +328,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Returns the state of writes, reads and readmission, by which the explorer of `quorate-sim`
     /// tells replicas apart.
-    #[doc(hidden)]
     pub fn request_state(&self) -> impl Debug {
         let requests = (&self.writes, &self.reads, &self.time, &self.notices);
         (

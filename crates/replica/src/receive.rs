@@ -24,7 +24,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Does the same without moving the facts, which are large. It may change them.
-    #[doc(hidden)]
     pub fn receive_in_place(
         &mut self,
         clock: Clock,

@@ -150,7 +150,6 @@ pub(super) fn has_commands(batch: &Batch) -> bool {
     }
 }
 
-#[doc(hidden)]
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Begins an iteration in which commands leave a part of `segment` free. Returns the value for
     /// [`Event::Room`](crate::Event::Room).

@@ -74,13 +74,11 @@ impl<M> Default for Sealing<M> {
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Says whether a seal is planned. If so, this member stores a snapshot as a proof that it can.
-    #[doc(hidden)]
     pub fn expect_seal(&mut self, is_expected: bool) {
         self.snapshots.want_proof(is_expected);
     }
 
     /// Proposes the seal of this `generation`, if this member leads that.
-    #[doc(hidden)]
     pub fn seal(&mut self, clock: Clock, generation: u32, out: &mut Effects<L, S>) {
         let epoch = Some(self.leading.status.epoch);
         // A late order must not seal a later generation: nobody would begin its successor.
@@ -99,7 +97,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Takes the decision on the generation `next`. Returns `true` if this member gets there
     /// without a fetch, or is there already.
-    #[doc(hidden)]
     pub fn succeed(&mut self, next: &Generation, out: &mut Effects<L, S>) -> bool {
         if next.number <= self.generation() || self.is_ahead_of_log() {
             return true;
@@ -119,7 +116,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Returns the place of this member among the generations of its log.
-    #[doc(hidden)]
     pub fn seal_status(&self) -> SealStatus {
         let seal = self.known_seal();
         SealStatus {
@@ -138,7 +134,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Returns `true` from the commit of a seal, or the news of a later generation, until this
     /// member runs the next protocol.
-    #[doc(hidden)]
     pub fn is_between_generations(&self) -> bool {
         self.sealing.committed.is_some() || self.state.bookkeeping.is_sealed || self.is_retired()
     }

@@ -24,9 +24,6 @@ mod protocols;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
 pub use config::SwitchableConfig;
-#[doc(hidden)]
 pub use encoding::{OfProtocol, SwitchableMessage, SwitchableRecord, Tagged};
-#[doc(hidden)]
 pub use log::SwitchableLog;

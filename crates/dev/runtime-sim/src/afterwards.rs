@@ -4,11 +4,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate::simulation::internals::reach;
 use quorate::simulation::{Outcome, Simulation, elapsed};
 use quorate::{
     Client, Cluster, ClusterError, ErrorKind, LogSpec, NodeId, Protocol, ReadCopies, ReadLevel,
 };
+use quorate_node::runtime::simulated::reach;
 use quorate_placement::Catalog;
 use quorate_runtime_sim::fragile::Fragile;
 use quorate_runtime_sim::list::List;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::archive::{Archive, ArchiveError, Moment, Offline, Span};
-use quorate::simulation::internals::{reach, root, wall_time};
 use quorate::simulation::{Outcome, elapsed};
 use quorate::{Cluster, Position, Timestamp, decode_command};
+use quorate_node::runtime::simulated::{reach, root, wall_time};
 use quorate_runtime_sim::list::List;
 use quorate_runtime_sim::store::FaultyStore;
 use tokio::time::sleep;

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::rc::Rc;
 
 use quorate::simulation::Outcome;
-use quorate::simulation::internals::reach;
 use quorate::{Cluster, ErrorKind, LogSpec, ReadLevel};
+use quorate_node::runtime::simulated::reach;
 use quorate_sqlite::{ConstraintKind, Database, Error, SqlError, Statement, params};
 
 use crate::dice::Dice;

@@ -6,8 +6,8 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use quorate::simulation::elapsed;
-use quorate::simulation::internals::reach;
 use quorate::{Applied, Client, ClientError, FeedCursor, ReadLevel};
+use quorate_node::runtime::simulated::reach;
 use quorate_runtime_sim::list::{Item, List};
 
 use crate::errors::check_kind;

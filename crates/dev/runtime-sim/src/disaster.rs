@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::archive::{Archive, ArchiveError};
-use quorate::simulation::internals::reach;
 use quorate::simulation::{Outcome, Simulation};
 use quorate::{Cluster, ClusterError, FeedError, LogSpec, Policy, Position, ReadLevel};
+use quorate_node::runtime::simulated::reach;
 use quorate_runtime_sim::list::List;
 use quorate_runtime_sim::store::FaultyStore;
 use tokio::time::{sleep, timeout};

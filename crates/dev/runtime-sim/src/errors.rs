@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::fmt::Debug;
 
 use quorate::ErrorKind;
-use quorate::simulation::internals::{own_id, reach};
+use quorate_node::runtime::simulated::{own_id, reach};
 
 thread_local! {
     /// `true` if the run on this thread fills disks.

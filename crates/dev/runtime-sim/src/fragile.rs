@@ -3,8 +3,9 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
-use quorate::simulation::internals::{abort, expect_panic, hang};
+use quorate::simulation::internals::expect_panic;
 use quorate::{ApplyContext, Queryable, TypedStateMachine};
+use quorate_node::runtime::simulated::{abort, hang};
 use serde::{Deserialize, Serialize, Serializer};
 
 const MESSAGE: &str = "this program cannot add that number";

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate::simulation::Simulation;
-use quorate::simulation::internals::disk;
 use quorate_journal::Disk;
+use quorate_node::runtime::simulated::disk;
 use quorate_placement::{Catalog, CopyId};
 
 /// Time in which a settled host has the latest catalog, and has deleted what that lacks.

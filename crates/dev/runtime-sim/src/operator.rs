@@ -5,8 +5,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate::simulation::elapsed;
-use quorate::simulation::internals::{phase_of, reach, root};
+use quorate::simulation::internals::phase_of;
 use quorate::{Cluster, ClusterError, NodeId, ReadCopies};
+use quorate_node::runtime::simulated::{reach, root};
 use quorate_placement::{HostState, Log};
 use tokio::time::sleep;
 

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use quorate::archive::{ArchiveError, Moment, Restore};
 use quorate::simulation::elapsed;
-use quorate::simulation::internals::{has_older_catalog, reach};
 use quorate::{
     Applied, Client, Cluster, ClusterError, LogSpec, Position, ReadLevel, StateMachine, Timestamp,
 };
+use quorate_node::runtime::simulated::reach;
 use quorate_runtime_sim::list::{Item, List};
 use tokio::time::{sleep, timeout};
 
@@ -311,7 +311,7 @@ async fn check_begins_above(log: &Client<List>, used: u64) -> Option<()> {
 /// A host that is cut off from the catalog's leader cannot get the catalog. Its peers tell it which
 /// copies to close.
 fn has_log(host: &Cluster, name: &str) -> bool {
-    host.catalog().find(name).is_some() && !has_older_catalog(host)
+    host.catalog().find(name).is_some() && !host.has_older_catalog()
 }
 
 /// Keeps the goal of the last order, what was before it, or both.

@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate::simulation::internals::{own_id, reach, root, wall_time};
 use quorate::simulation::{Outcome, Simulation};
 use quorate::{
     Client, ClientError, Cluster, ClusterConfig, ErrorKind, LogSpec, ReadLevel, Timestamp,
 };
+use quorate_node::runtime::simulated::{own_id, reach, root, wall_time};
 use tokio::time::{sleep, timeout};
 
 use crate::dice::Dice;

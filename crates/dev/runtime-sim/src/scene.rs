@@ -4,12 +4,12 @@ use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use quorate::simulation::internals::{own_id, pausable, root};
 use quorate::simulation::{Outcome, SimulatedHost, Simulation};
 use quorate::{
     Client, ClientConfig, Cluster, ClusterClient, ClusterConfig, ClusterError, ErrorKind, LogSpec,
     Policy, SessionConfig,
 };
+use quorate_node::runtime::simulated::{own_id, pausable, root};
 use quorate_runtime_sim::fragile::Fragile;
 use quorate_runtime_sim::list::List;
 use quorate_sqlite::Sqlite;

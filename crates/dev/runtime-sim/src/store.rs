@@ -7,15 +7,15 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
-use quorate::archive::object_store::memory::InMemory;
-use quorate::archive::object_store::path::Path;
-use quorate::archive::object_store::{
+use object_store::memory::InMemory;
+use object_store::path::Path;
+use object_store::{
     CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta,
     ObjectStore, ObjectStoreExt, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
 use quorate::simulation::elapsed;
-use quorate::simulation::internals::begin_phase;
 use quorate_core::Rng;
+use quorate_node::runtime::simulated::begin_phase;
 use tokio::time::sleep;
 
 /// The uploads at which drawn faults aim, each with a part of its paths.

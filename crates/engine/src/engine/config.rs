@@ -22,19 +22,14 @@ pub struct EngineConfig {
     /// Parts that the log shares with the others of its host. Default: [`Shares::Nothing`].
     pub shares: Shares,
     /// `true` if any command may take long. Otherwise the engine learns that from the first.
-    #[doc(hidden)]
     pub may_be_slow: bool,
     /// Memory that the entries of a record take beside their weight, in bytes.
-    #[doc(hidden)]
     pub record_overhead: u64,
     /// `true` if the driver has [`Io::vouch`](super::Io::vouch) and [`Io::contact`](super::Io::contact).
-    #[doc(hidden)]
     pub has_host: bool,
     /// `true` if the member campaigns as soon as it has founded the log.
-    #[doc(hidden)]
     pub leads_first: bool,
     /// `true` if the log [saves turns](quorate_replica::Replica::save_turns) while others are busy.
-    #[doc(hidden)]
     pub saves_turns: bool,
 }
 

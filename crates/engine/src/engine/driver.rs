@@ -59,13 +59,11 @@ pub trait Io {
 
     /// Returns the last segment of the journal, if commands have to leave a part of it to others.
     /// That takes the place of [`Self::has_reserve`].
-    #[doc(hidden)]
     fn shared_segment(&mut self, _now: Instant) -> Option<quorate_core::LastSegment> {
         None
     }
 
     /// Returns `true` if the state machine has files, and the disk is too full for them to grow.
-    #[doc(hidden)]
     fn lacks_headroom(&self) -> bool {
         false
     }
@@ -82,11 +80,9 @@ pub trait Io {
     }
 
     /// Lets the host send heartbeats to that of `peer`, at least at this `interval`.
-    #[doc(hidden)]
     fn vouch(&mut self, _now: Instant, _peer: NodeId, _interval: Duration) {}
 
     /// Returns the contact with the host of `peer`.
-    #[doc(hidden)]
     fn contact(&mut self, _now: Instant, _peer: NodeId) -> Option<HostContact> {
         None
     }
@@ -106,7 +102,6 @@ pub trait Io {
 
     /// Stores durably that the next start has to [wait](Replica::await_confirmation) for a
     /// confirmation, too. May block.
-    #[doc(hidden)]
     fn record_doubt(&mut self) -> std::io::Result<()> {
         Ok(())
     }

@@ -108,7 +108,6 @@ pub enum Notice<S> {
     /// The snapshot being fetched does not fit on the disk.
     NoRoomToFetch(SnapshotMeta),
     /// The entries that another member lacks were looked up.
-    #[doc(hidden)]
     EntriesDescribed {
         /// That member.
         to: NodeId,
@@ -118,7 +117,6 @@ pub enum Notice<S> {
         found: Option<MissingEntries>,
     },
     /// Entries that lead to an installed snapshot were read.
-    #[doc(hidden)]
     EntriesRead {
         /// Log index of the first.
         first: Position,
@@ -129,7 +127,6 @@ pub enum Notice<S> {
     },
     /// This run of a peer has just been accepted, or its host is among those that have
     /// [changed](crate::HostTick::changed).
-    #[doc(hidden)]
     ContactChanged(NodeId, Life),
 }
 
@@ -159,16 +156,12 @@ pub enum Request {
     /// Sets the replication mode of the link to this peer, or of all links. It has no answer.
     SetReplicationMode(Option<NodeId>, ReplicationMode),
     /// Seals the generation with this number. It has no answer.
-    #[doc(hidden)]
     Seal(u32),
     /// Tells the member of the generation that follows a seal. It has no answer.
-    #[doc(hidden)]
     Succeed(Arc<Generation>),
     /// Says whether a seal is planned. It has no answer.
-    #[doc(hidden)]
     ExpectSeal(bool),
     /// Tells a leader who is going to vote. It has no answer.
-    #[doc(hidden)]
     ExpectVoters(Vec<NodeId>),
 }
 

@@ -47,7 +47,6 @@ pub use self::snapshots::{
     SnapshotFailure, SnapshotIo, SnapshotTask, SnapshotWorker, load_snapshot,
 };
 use self::space::Space;
-#[doc(hidden)]
 pub use self::status::{ArchiveStatus, CopyStatus, Counters, Unsaved};
 
 /// Longest time for which a stop waits for the last snapshot. Without it, the next start is slow.
@@ -104,7 +103,6 @@ pub enum End {
     /// [`Admission::on_disproved`](crate::Admission::on_disproved).
     Disproved(NodeId),
     /// [`Io::record_doubt`] has failed with this message.
-    #[doc(hidden)]
     DoubtUnrecorded(String),
 }
 
@@ -152,20 +150,17 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
     }
 
     /// Passes on what the driver knows before each turn: the room in memory, and whether anybody watches the state.
-    #[doc(hidden)]
     pub fn note_surroundings(&mut self, memory_room: Option<u64>, is_watched: bool) {
         self.replica.disks_mut().set_memory_room(memory_room);
         self.is_watched = is_watched;
     }
 
     /// Returns the next difference of a clock that the operator should hear of.
-    #[doc(hidden)]
     pub fn next_clock_difference(&mut self) -> Option<ClockDifference> {
         self.replica.next_clock_difference()
     }
 
     /// Returns [`Replica::skipped_work`] of the last turn, unless the next one is due anyway.
-    #[doc(hidden)]
     pub fn skipped_work(&mut self, mut clock: Clock) -> Option<String> {
         clock.now = self.now;
         if self.replica.deadline().is_some_and(|at| at <= self.now) {
@@ -175,7 +170,6 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
     }
 
     /// Returns `false` while [`Inputs::durable`] need not cause a turn.
-    #[doc(hidden)]
     pub fn awaits_sync(&self, io: &dyn Io) -> bool {
         let is_usual =
             self.config.saves_turns && self.stopping == Stopping::No && !self.journal.is_behind(io);
@@ -282,7 +276,6 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
 
     /// Does the same for a driver that knows whether any requests wait in their queue. Returns the time
     /// without any, and that from which on they are accepted again.
-    #[doc(hidden)]
     pub fn wake_at_and_end_of_hold(&mut self) -> (Option<Instant>, Option<Instant>) {
         (self.wake_for(None), self.sharing.holds_until)
     }
@@ -306,13 +299,11 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
     }
 
     /// Lets a stop also wait until the machine has a [note](Replica::state_note).
-    #[doc(hidden)]
     pub const fn keep_machine(&mut self) {
         self.keeps_machine = true;
     }
 
     /// Ends the engine and returns its replica.
-    #[doc(hidden)]
     pub fn into_replica(self) -> Replica<L, S> {
         self.replica
     }
@@ -442,7 +433,6 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
 }
 
 /// Returns the message of a panic.
-#[doc(hidden)]
 pub fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));

@@ -62,7 +62,6 @@ pub enum SnapshotTask<P> {
         snapshot: SnapshotMeta,
     },
     /// Prepares to receive a snapshot that holds only entries.
-    #[doc(hidden)]
     ReceiveEntries {
         /// That snapshot.
         snapshot: SnapshotMeta,
@@ -70,10 +69,8 @@ pub enum SnapshotTask<P> {
         base: SnapshotMeta,
     },
     /// Reads or describes entries on disk.
-    #[doc(hidden)]
     Entries(EntryTask),
     /// Removes the entries that this member does not need itself.
-    #[doc(hidden)]
     ForgetEntries,
 }
 

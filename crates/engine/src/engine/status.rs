@@ -14,7 +14,6 @@ use crate::HistoryStatus;
 /// Facts about one copy of a log. `quorate-placement` judges them.
 ///
 /// [`Engine::describe`] fills the fields up to [`Self::sealing`], and the driver adds the others.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
@@ -120,7 +119,6 @@ pub struct CopyStatus {
 }
 
 /// Progress of a leader's uploads to the archive.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct ArchiveStatus {
     /// Last entry in the archive. Zero until this leader has caught up once.
@@ -147,7 +145,6 @@ pub struct ArchiveStatus {
 }
 
 /// Reason for which a snapshot was not written.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unsaved {
     /// The type of the state does not decode what it has encoded.
@@ -157,7 +154,6 @@ pub enum Unsaved {
 }
 
 /// Events since the start of a copy.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Counters {
@@ -257,7 +253,6 @@ impl CopyStatus {
 
 impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
     /// Brings its part of a record up to date. It allocates only right after a start.
-    #[doc(hidden)]
     pub fn describe(&self, copy: &mut CopyStatus) {
         let replica = &self.replica;
         let status = replica.describe();

@@ -229,7 +229,6 @@ impl<D: Disk> LogDirectory<D> {
     ///
     /// # Errors
     /// [`JournalError`] if a record is damaged or not yet written, or the disk failed.
-    #[doc(hidden)]
     pub fn records(&self, name: &LogName) -> Result<Vec<(Mark, Bytes)>, JournalError> {
         let lost = || JournalError::Config("the journal that held its records is lost".to_owned());
         self.read(SharedHead::stream(&self.disk(name), self.journal_id)?.ok_or_else(lost)?)

@@ -132,7 +132,6 @@ impl<C: Copy + Default + PartialEq> HostHeartbeats<C> {
     }
 
     /// Returns the time for which the next tick has been due.
-    #[doc(hidden)]
     pub fn delay(&self, now: Instant) -> Duration {
         self.due.map_or(Duration::ZERO, |due| now.since(due))
     }

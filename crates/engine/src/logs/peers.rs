@@ -112,7 +112,6 @@ impl<T> LogPeers<T> {
     }
 
     /// Returns the start number of a member, if the admission has accepted it.
-    #[doc(hidden)]
     pub fn run_of(&self, member: NodeId) -> Option<Life> {
         let peer = self.peers.get(&member).filter(|peer| peer.is_member)?;
         Some(peer.accepted?.0)
@@ -257,7 +256,6 @@ impl<T> LogPeers<T> {
     }
 
     /// Does the same for a driver that calls [`Self::greetings`] of all logs at each [`Self::next_reminder`].
-    #[doc(hidden)]
     pub fn next_question(&self) -> Option<Instant> {
         let asked = self
             .peers
@@ -267,13 +265,11 @@ impl<T> LogPeers<T> {
     }
 
     /// Returns the time at which all logs of a host greet their silent members next.
-    #[doc(hidden)]
     pub const fn next_reminder(now: Instant) -> Instant {
         Instant::from_nanos((now.as_nanos() + 1).next_multiple_of(PAUSE.1.as_nanos() as u64))
     }
 
     /// Returns `true` if [`Self::next_greeting`] has one.
-    #[doc(hidden)]
     pub fn has_greeting(&self) -> bool {
         self.peers.values().any(|peer| peer.greeting.is_some())
     }

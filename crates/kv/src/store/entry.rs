@@ -49,7 +49,7 @@ impl Entry {
     pub(crate) fn new(hash: u64, key: &[u8], value: &[u8], expiry: Timestamp) -> Self {
         if value.len() <= SHORT_MAX {
             let mut both = SmallVec::<u8, SHORT_MAX>::from(key);
-            both.extend_from_slice(value);
+            both.extend(value);
             return Self::with(key, &both, None, expiry);
         }
         let value = Bytes::copy_from_slice(value);

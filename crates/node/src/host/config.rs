@@ -26,6 +26,7 @@ use crate::runtime::any_disk::AnyDisk;
 )]
 pub struct HostConfig {
     /// Settings that hold for each log.
+    #[doc(hidden)]
     pub node: NodeConfig,
     pub(crate) repairs: bool,
     pub(crate) learns_cluster: bool,
@@ -106,6 +107,7 @@ impl HostConfig {
     }
 
     /// Delays the syncs in the directory by `delay`, for tests and demos.
+    #[doc(hidden)]
     pub fn delay_syncs(mut self, delay: SyncDelay) -> Self {
         self.sync_delay = Some(delay);
         self
@@ -132,6 +134,7 @@ impl HostConfig {
     /// The host then listens nowhere. It calls `dial` with the address of another host, which may be any
     /// text without spaces. There, the program passes the other end of the stream to [`Host::accept`].
     /// [`Self::listen`] sets the address that this host tells the others.
+    #[doc(hidden)]
     pub fn dial_with<F, S>(mut self, dial: impl Fn(String) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = io::Result<S>> + Send + 'static,
@@ -142,6 +145,7 @@ impl HostConfig {
     }
 
     /// Keeps the files of the named logs on `disk`, in the place of the folder `logs`. Tests use it to inject faults.
+    #[doc(hidden)]
     pub fn logs_disk<D: Disk<File: Send> + Send + 'static>(mut self, disk: D) -> Self {
         self.logs_disk = Some(AnyDisk::new(disk));
         self

@@ -22,11 +22,14 @@ pub struct LogConfig<S: StateMachine> {
     pub(super) supervision: Supervision,
     changes: Vec<Adjust>,
     /// Name of the log in log lines, if its user knows it by another than the host does.
+    #[doc(hidden)]
     pub label: Option<String>,
     pub(super) has_catalog: bool,
     /// Part of a full journal that the log may use.
+    #[doc(hidden)]
     pub reserve: LastReserve,
     /// Founder that campaigns without waiting for an election timeout.
+    #[doc(hidden)]
     pub first_leader: Option<NodeId>,
 }
 
@@ -43,6 +46,7 @@ impl<S: StateMachine> LogConfig<S> {
     }
 
     /// Chooses a protocol whose config depends on the id of the host and on the start number, as that of `Linked` does.
+    #[doc(hidden)]
     pub fn with<L: ReplicatedLog + Send + 'static>(
         config: impl Fn(NodeId, Life) -> L::Config + Send + Sync + 'static,
         empty: impl Fn() -> S + Send + Sync + 'static,
@@ -101,6 +105,7 @@ impl<S: StateMachine> LogConfig<S> {
     }
 
     /// Changes timeouts and limits for this log alone. The memory budget stays that of the host.
+    #[doc(hidden)]
     pub fn replica(mut self, change: impl FnOnce(&mut ReplicaConfig) + Send + 'static) -> Self {
         self.changes.push(Box::new(move |config| {
             let budget = config.replica.budget;

@@ -46,11 +46,13 @@ struct FirstLinks {
 
 impl Host {
     /// Returns the directory of the host.
+    #[doc(hidden)]
     pub fn dir(&self) -> PathBuf {
         lock(&self.state.config).data_dir.clone()
     }
 
     /// Keeps the space of a state on disk free whenever that is built again.
+    #[doc(hidden)]
     pub fn keep_space_of(&self, state: Weak<impl Rebuilt + 'static>) {
         let mut states = lock(&self.state.states);
         if states.len() == states.capacity() {
@@ -60,6 +62,7 @@ impl Host {
     }
 
     /// Returns the connections on which other hosts call.
+    #[doc(hidden)]
     pub fn calls(&self) -> mpsc::Receiver<IncomingCall> {
         self.state.port.calls()
     }

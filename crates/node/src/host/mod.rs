@@ -434,6 +434,7 @@ impl Host {
 
     /// Passes the files and the records of a named log to `read`, which may block. It fails if the
     /// log changes them meanwhile.
+    #[doc(hidden)]
     pub async fn read_files<T: Send + 'static>(
         &self,
         name: &str,

@@ -44,6 +44,7 @@ impl<S: StateMachine> LogConfig<S> {
     }
 
     /// Describes a log that was founded with this `policy`, and has reached this `generation`.
+    #[doc(hidden)]
     pub fn with_timing(
         policy: Policy,
         generation: u32,

@@ -132,11 +132,13 @@ impl<S: StateMachine> Node<S> {
     }
 
     /// Returns the result of the last check of this member's files. They are read in the background once an hour, 8 MiB a second.
+    #[doc(hidden)]
     pub fn file_check(&self) -> FileCheck {
         self.handle.run().file_check.result()
     }
 
     /// Checks this member's files now. [`Node::file_check`] shows the result.
+    #[doc(hidden)]
     pub fn check_files(&self) {
         self.handle.run().file_check.repeat();
     }

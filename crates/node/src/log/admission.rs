@@ -328,6 +328,7 @@ impl<S: StateMachine> Node<S> {
 
     /// Returns `true` if the member has ended only to use what it has learned from the others: its
     /// founders, or a higher start number. Start it again; it needs no repair. A [`Host`](crate::Host) does that by itself.
+    #[doc(hidden)]
     pub fn needs_restart(&self) -> bool {
         self.handle.run().verifier.needs_restart()
     }

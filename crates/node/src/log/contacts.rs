@@ -87,6 +87,7 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Cancel safety
     /// A cancelled call may still be carried out. It is safe to repeat.
+    #[doc(hidden)]
     pub async fn set_contact(&self, contact: impl Into<String>) {
         self.set_contact_with_alias(contact.into(), String::new())
             .await;
@@ -97,6 +98,7 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Cancel safety
     /// A cancelled call may still be carried out. It is safe to repeat.
+    #[doc(hidden)]
     pub async fn set_contact_with_alias(&self, contact: String, alias: String) {
         let run = self.handle.run();
         {
@@ -124,11 +126,13 @@ impl<S: StateMachine> Node<S> {
     }
 
     /// Returns the contact that a member had when this one last met it.
+    #[doc(hidden)]
     pub fn contact(&self, id: NodeId) -> Option<String> {
         Some(self.known_contact(id)?.text).filter(|it| !it.is_empty())
     }
 
     /// Returns the alias that a member has told together with its contact.
+    #[doc(hidden)]
     pub fn contact_alias(&self, id: NodeId) -> Option<String> {
         Some(self.known_contact(id)?.alias).filter(|it| !it.is_empty())
     }

@@ -10,6 +10,7 @@ use crate::Node;
 
 impl<S: StateMachine> Node<S> {
     /// Returns the last applied log index, and the archived state from which the log began.
+    #[doc(hidden)]
     pub async fn origin(&self) -> Result<(Position, Option<u64>), RequestError> {
         let (answer, answered) = oneshot::channel();
         self.push(Request::Origin { answer })?;
@@ -17,6 +18,7 @@ impl<S: StateMachine> Node<S> {
     }
 
     /// Waits until the entry at `position` is applied. Returns the last log index that is.
+    #[doc(hidden)]
     pub async fn until_applied(&self, position: Position) -> Result<Position, RequestError> {
         let may_be_delayed = |log: Status| {
             log.role != RoleKind::Leader && log.committed < position && position <= log.last
@@ -35,6 +37,7 @@ impl<S: StateMachine> Node<S> {
 
     /// Waits until the entry at `from` is applied, and returns a page that begins there. `None` if
     /// the log has dropped it.
+    #[doc(hidden)]
     pub async fn applied_commands(
         &self,
         from: Position,
@@ -53,6 +56,7 @@ impl<S: StateMachine> Node<S> {
     }
 
     /// Returns the page that begins at `from`, which is empty if that entry is not applied yet.
+    #[doc(hidden)]
     pub async fn ask_for_page(
         &self,
         from: Position,

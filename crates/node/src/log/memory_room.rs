@@ -29,6 +29,7 @@ impl<S: StateMachine> Node<S> {
     /// At 0, commands that [add data](StateMachine::adds_data) fail with [`RequestError::NO_MEMORY`]:
     /// on all members, unless this one fetches or loads a snapshot. Committed commands are still applied, so leave room for
     /// those that are under way.
+    #[doc(hidden)]
     pub fn set_memory_room(&self, bytes: u64) {
         let MemoryRoom(room) = &self.handle.memory_room;
         room.store(bytes.saturating_add(1), Ordering::Relaxed);
@@ -42,6 +43,7 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Cancel safety
     /// Safe to cancel: it changes nothing.
+    #[doc(hidden)]
     pub async fn memory_room(&self) -> Result<BTreeMap<NodeId, u64>, RequestError> {
         let (answer, room) = oneshot::channel();
         self.push(Request::MemoryRoom { answer })?;

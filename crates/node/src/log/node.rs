@@ -38,6 +38,7 @@ use crate::runtime::system::random;
 /// clone of each of its logs.
 pub struct Node<S: StateMachine> {
     /// Queues and status that all clones share.
+    #[doc(hidden)]
     pub handle: Arc<Handle<S>>,
 }
 
@@ -145,6 +146,7 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Cancel safety
     /// A cancelled command may still be applied. Repeat it with the same `place` to get its reply.
+    #[doc(hidden)]
     pub fn propose_in(
         &self,
         place: (SessionId, u64, u64),
@@ -160,6 +162,7 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Cancel safety
     /// Not safe to cancel: the command may still be applied, at most once, and its reply is lost.
+    #[doc(hidden)]
     pub fn propose_at(
         &self,
         place: Option<(SessionId, u64, u64)>,
@@ -246,6 +249,7 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Cancel safety
     /// Safe to cancel: a session that was opened expires.
+    #[doc(hidden)]
     pub fn open_session(
         &self,
         ttl: Duration,
@@ -304,6 +308,7 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Cancel safety
     /// A cancelled call goes on, and only its result is lost.
+    #[doc(hidden)]
     pub fn close_session(
         &self,
         session: SessionId,
@@ -318,6 +323,7 @@ impl<S: StateMachine> Node<S> {
     }
 
     /// Commits and applies an entry without effect: it closes a session that does not exist.
+    #[doc(hidden)]
     pub async fn touch(&self) -> Result<(), RequestError> {
         match self.close_session(SessionId::ZERO).await {
             Err(RequestError::Session(_)) => Ok(()),
@@ -431,6 +437,7 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Cancel safety
     /// Safe to cancel: it changes nothing.
+    #[doc(hidden)]
     pub fn digest(&self) -> impl Future<Output = Result<Digest, RequestError>> + Send + use<S> {
         let (answer, fate) = oneshot::channel();
         let pushed = self.push(Request::Digest { answer });
@@ -443,6 +450,7 @@ impl<S: StateMachine> Node<S> {
     }
 
     /// Returns the shortest time after which a rejected request may succeed.
+    #[doc(hidden)]
     pub fn retry_after(&self) -> Duration {
         self.handle.refusal.retry_after
     }
@@ -515,12 +523,14 @@ impl<S: StateMachine> Node<S> {
     }
 
     /// Returns the state of the connections to the other members.
+    #[doc(hidden)]
     pub fn links(&self) -> Vec<LaneStatus> {
         self.handle.run().connections.transport().links()
     }
 
     /// Describes the handshakes with other members that keep failing, for example because of a
     /// certificate.
+    #[doc(hidden)]
     pub fn refusals(&self) -> Vec<String> {
         self.handle.run().connections.transport().refusals()
     }

@@ -25,6 +25,7 @@ pub struct Leadership {
 
 impl Leadership {
     /// Takes the facts about leadership from the status of a log.
+    #[doc(hidden)]
     pub const fn of(status: &Status) -> Self {
         Self {
             role: status.role,

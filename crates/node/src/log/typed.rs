@@ -71,6 +71,7 @@ impl<S: TypedStateMachine> Node<S> {
 
 impl<S: StateMachine> Node<S> {
     /// Proposes a command that needs `version` to be in force.
+    #[doc(hidden)]
     pub fn propose_of(
         &self,
         kind: WriteKind,

@@ -57,6 +57,7 @@ impl StoppedLogs {
     }
 
     /// Does the same with another function for the snapshots.
+    #[doc(hidden)]
     pub fn read_with<L: ReplicatedLog<Config: Clone>, S: StateMachine>(
         &self,
         name: &str,

@@ -381,6 +381,7 @@ impl Catalog {
     }
 
     /// Returns the log to which a copy belongs, unless that was dropped or founded again.
+    #[doc(hidden)]
     pub fn log_of(&self, copy: CopyId) -> Option<&Log> {
         let log = self.logs.get(&copy.log)?;
         (log.birth == copy.birth).then_some(log)

@@ -140,7 +140,6 @@ pub enum Order {
         hosts: Vec<NodeId>,
     },
     /// Lets the leader of a log propose a seal. Nothing takes that back.
-    #[doc(hidden)]
     Seal {
         /// The log.
         log: LogId,
@@ -150,10 +149,8 @@ pub enum Order {
         leader: NodeId,
     },
     /// Completes the change that has sealed a log, and begins the next generation.
-    #[doc(hidden)]
     Succeed(u32, Succession),
     /// Puts version 3 in force. Programs that know only version 2 stop at this order.
-    #[doc(hidden)]
     RememberPolicies,
 }
 
@@ -198,6 +195,7 @@ impl Catalog {
     ///
     /// # Errors
     /// The reason for a refusal.
+    #[doc(hidden)]
     pub fn apply(&mut self, time: Timestamp, order: Order) -> Outcome {
         if order.version() > 1 && !self.is_upgraded && order != Order::Upgrade {
             return Err("the catalog is not upgraded yet".into());
@@ -249,6 +247,7 @@ impl Catalog {
     ///
     /// # Errors
     /// The reason for a refusal.
+    #[doc(hidden)]
     pub fn fill(&mut self, target: LogId, source: LogId) -> Outcome {
         let (number, hosts) = (self.last_change + 1, self.log(target)?.hosts.clone());
         if source != LogId::CATALOG {
@@ -270,6 +269,7 @@ impl Catalog {
     }
 
     /// Lists a host that an older program has known, unless it is listed.
+    #[doc(hidden)]
     pub fn inherit_host(&mut self, id: NodeId, record: HostRecord, state: HostState) {
         let entry = || Arc::new(HostEntry { record, state });
         self.hosts.entry(id).or_insert_with(entry);

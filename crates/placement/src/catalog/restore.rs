@@ -81,7 +81,6 @@ impl Catalog {
     }
 
     /// Returns the goals of a log, for one that is to replace it.
-    #[doc(hidden)]
     pub fn spec_of(&self, log: &Log) -> LogSpec {
         let mut spec = LogSpec::new(log.wanted_policy.unwrap_or(log.policy));
         let named = log.named_hosts();

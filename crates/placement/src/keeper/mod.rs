@@ -306,7 +306,6 @@ impl Keeper {
     }
 
     /// Returns the address of a host for the calls of other hosts.
-    #[doc(hidden)]
     pub fn address_for_calls(&self, host: NodeId) -> Option<&str> {
         Some(&self.record_of(host)?.address)
     }
@@ -317,13 +316,11 @@ impl Keeper {
     }
 
     /// Returns `true` if this host has heard of drops or moves that its catalog lacks.
-    #[doc(hidden)]
     pub fn has_older_catalog(&self) -> bool {
         self.obeys() > self.catalog.serial
     }
 
     /// Returns `true` if no host keeps this version of a kind of machine from coming into force.
-    #[doc(hidden)]
     pub fn all_hosts_have(&self, kind: &str, version: u16) -> bool {
         self.look().hosts_without(kind, version).is_empty()
     }
@@ -370,7 +367,6 @@ impl Keeper {
     /// The hosts that are heard serve it no more, but their copies vote until they have stopped. A
     /// host that returns from a pause knows nothing of the drop, and may find a quorum among them.
     /// Silent hosts that are a majority need no further votes. `before` is a catalog with the log.
-    #[doc(hidden)]
     pub fn may_still_commit(&self, dropped: LogId, before: &Catalog) -> bool {
         let active = self.catalog.active();
         let silent: Vec<_> = active
@@ -386,7 +382,6 @@ impl Keeper {
     }
 
     /// Returns the highest index of a log that the catalog or any host has told of.
-    #[doc(hidden)]
     pub fn highest_index(&self, id: LogId) -> Position {
         let Some(log) = self.catalog.logs.get(&id) else {
             return Position::ZERO;
@@ -400,14 +395,12 @@ impl Keeper {
     }
 
     /// Returns the time since a host was last heard, directly or through others.
-    #[doc(hidden)]
     pub fn silent_for(&self, host: NodeId) -> Duration {
         self.heard.silent_for(host)
     }
 
     /// Returns the [health](Keeper::health). It is computed only if something has changed, and stays
     /// the same `Arc` while it is equal.
-    #[doc(hidden)]
     pub fn view(&self) -> Arc<Health> {
         (self.judgement).view(self.now(), |former| self.judge_cluster(former))
     }

@@ -21,14 +21,12 @@ const fn begins_empty(log: &Log) -> bool {
 
 impl Keeper {
     /// Returns the logs whose copies a short turn needs up to date, beside that of the catalog.
-    #[doc(hidden)]
     pub fn new_logs(&self) -> impl Iterator<Item = LogId> {
         self.new_logs.iter().copied()
     }
 
     /// Does what [`Self::turn`] does, for the logs that do not serve yet. Returns `None` if there
     /// are none, or only a full turn can help them.
-    #[doc(hidden)]
     pub fn short_turn(&mut self, clock: Clock, local: &Local) -> Option<Vec<Action>> {
         let own = local.copies.get(&CopyId::CATALOG).filter(|it| it.is_open)?;
         let own = own.log.as_ref().filter(|it| it.history == self.cluster)?;
@@ -78,7 +76,6 @@ impl Keeper {
     }
 
     /// Returns `true` if the last short turn came too soon after a proposal to make the next.
-    #[doc(hidden)]
     pub const fn needs_short_turn(&self) -> bool {
         self.has_held_orders
     }

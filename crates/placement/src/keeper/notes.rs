@@ -123,7 +123,6 @@ impl Keeper {
     }
 
     /// Returns the last reported progress of a log's archive. That in the view may be 10 s older.
-    #[doc(hidden)]
     pub fn archived(&self, id: LogId) -> Option<Archived> {
         let log = self
             .catalog
@@ -135,7 +134,6 @@ impl Keeper {
 
     /// Returns the longest time for which any host keeps old moments in the archive. `None` while
     /// a host that may have an archive has not told its setting.
-    #[doc(hidden)]
     pub fn longest_keep(&self) -> Option<Duration> {
         let mut longest = Duration::ZERO;
         for (host, _) in self.catalog.members() {
@@ -158,7 +156,6 @@ impl Keeper {
 
     /// Returns `true` if no host is known to upload with an older format than this one. With
     /// `hears_all`, each host also has to be heard.
-    #[doc(hidden)]
     pub fn hosts_know_archive_format(&self, format: u8, hears_all: bool) -> bool {
         let is_older = |report: &Report| {
             let mut notes = report.copies.values().map(|copy| copy.notes.archive);
@@ -176,7 +173,6 @@ impl Keeper {
     /// Returns `true` if each host of a log has the catalog with this serial number, and
     /// a program that holds back
     /// the first writes to a log that is being replaced.
-    #[doc(hidden)]
     pub fn all_hold_first_writes(&self, id: LogId, serial: u64) -> bool {
         let Some(log) = self.catalog.logs.get(&id) else {
             return false;
@@ -192,7 +188,6 @@ impl Keeper {
     }
 
     /// Says whether this host can be ready although this copy applies no commands.
-    #[doc(hidden)]
     pub fn excuse(&self, id: CopyId) -> Excuse {
         let Some((kept, log)) = self.copies.get(&id).zip(self.catalog.log_of(id)) else {
             return Excuse::None;

@@ -118,7 +118,6 @@ impl Glance {
 
 impl Keeper {
     /// Returns `false` if the next turn needs the state of a copy only if that has changed.
-    #[doc(hidden)]
     pub fn needs_state(&self, now: Instant, copy: CopyId) -> bool {
         now >= self.rounds.next_full || self.is_due(copy)
     }
@@ -128,7 +127,6 @@ impl Keeper {
     }
 
     /// Returns `true` if the last turn has changed nothing about which copies serve, and where.
-    #[doc(hidden)]
     pub const fn was_uneventful(&self) -> bool {
         self.rounds.was_uneventful
     }
@@ -257,7 +255,6 @@ impl Keeper {
     ///
     /// # Errors
     /// Returns an error that names the difference if a full round would have done anything else.
-    #[doc(hidden)]
     pub fn check_last_turn(&mut self, local: &Local) -> Result<(), String> {
         let settled = self.copies.iter().filter(|it| it.1.settled.is_some());
         let settled = settled.map(|(id, _)| *id);

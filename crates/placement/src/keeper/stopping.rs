@@ -20,7 +20,6 @@ const HANDOVER: Duration = Duration::from_secs(10);
 
 impl Keeper {
     /// Begins a planned stop. The driver goes on taking turns until [`Keeper::has_stopped`].
-    #[doc(hidden)]
     pub fn stop(&mut self) {
         if self.phase == Phase::Running {
             self.phase = Phase::Stopping;
@@ -29,7 +28,6 @@ impl Keeper {
     }
 
     /// Returns `true` once a stopping host has passed on all leads that it can, or has no more time.
-    #[doc(hidden)]
     pub fn has_stopped(&self) -> bool {
         self.phase == Phase::Ended
     }
@@ -38,7 +36,6 @@ impl Keeper {
     ///
     /// Returns `None` until each other host has sent a report after the time `asked`, or is silent.
     /// An older report may be that of a host that has been killed since.
-    #[doc(hidden)]
     pub fn ok_to_stop(&self, asked: Instant) -> Option<Result<(), String>> {
         if !self.heard.has_heard_all_after(asked + IN_FLIGHT) {
             return None;

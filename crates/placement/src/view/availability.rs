@@ -71,7 +71,6 @@ impl ServiceTracker {
     }
 
     /// Returns `true` if no trouble is being timed, so that the same facts give the same service.
-    #[doc(hidden)]
     pub fn is_at_rest(&self) -> bool {
         self.since.is_empty()
     }

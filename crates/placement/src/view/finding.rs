@@ -31,12 +31,15 @@ pub struct Finding {
 }
 
 /// The one whose trouble a finding is.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Subject {
+    /// The cluster as a whole.
     Cluster,
+    /// One host, with all its copies.
     Host(NodeId),
+    /// The copy of a log on one host.
     Copy(LogId, NodeId),
+    /// One log, on all its hosts.
     Log(LogId),
 }
 
@@ -68,8 +71,11 @@ pub struct Loss {
 }
 
 /// Cause of a finding.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[allow(
+    missing_docs,
+    reason = "the table in `view/words.rs` has the words for each"
+)]
 pub enum Cause {
     /// The copy on this host has a trouble.
     Copy(NodeId, Trouble),
@@ -264,8 +270,11 @@ pub enum Cause {
 }
 
 /// Answer of the cluster to a cause, or its obstacle. Later variants ask more of the operator.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[allow(
+    missing_docs,
+    reason = "the table in `view/words.rs` has the words for each"
+)]
 pub enum Remedy {
     Queued,
     AwaitsCopies,
@@ -388,6 +397,7 @@ impl Cause {
 }
 
 impl Subject {
+    /// Returns the log, if it is one or a copy of one.
     pub const fn log(self) -> Option<LogId> {
         match self {
             Self::Copy(log, _) | Self::Log(log) => Some(log),
@@ -395,6 +405,7 @@ impl Subject {
         }
     }
 
+    /// Returns the host, if it is one or a copy on one.
     pub const fn host(self) -> Option<NodeId> {
         match self {
             Self::Copy(_, host) | Self::Host(host) => Some(host),

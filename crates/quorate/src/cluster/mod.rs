@@ -241,7 +241,7 @@ impl Cluster {
 
     /// Returns `true` if this host obeys drops or moves that [its catalog](Self::catalog) lacks.
     #[cfg(feature = "simulation-internals")]
-    pub(crate) fn has_older_catalog(&self) -> bool {
+    pub fn has_older_catalog(&self) -> bool {
         self.0.front.view.borrow().is_outdated
     }
 

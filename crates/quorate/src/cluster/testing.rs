@@ -158,8 +158,12 @@ impl TestCluster {
 }
 
 impl Cluster {
-    /// Shuts this host down so that its next start has to read snapshots.
-    pub(crate) async fn shut_down_with_snapshots(&self) {
+    /// Shuts this host down so that its next start has to read snapshots. A test thereby shows that
+    /// a state machine can restore its state.
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: the host may go on or stop.
+    pub async fn shut_down_with_snapshots(&self) {
         let copies = self.ask(|driver| {
             let open = driver.open.values();
             open.map(|copy| Arc::clone(&copy.node)).collect::<Vec<_>>()

@@ -13,7 +13,6 @@ use quorate_node::host::overload::{Arrivals, CallLimit};
 use quorate_node::log::request::WriteKind;
 use quorate_node::log::retries::NO_ANSWER;
 use quorate_node::runtime::BoxFuture;
-use quorate_node::runtime::system::random;
 use tokio::time::timeout;
 
 use super::export::Exports;

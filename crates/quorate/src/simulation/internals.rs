@@ -1,21 +1,17 @@
 //! Parts of the simulation that only Quorate's own tests need.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_journal::MemDisk;
-pub use quorate_node::runtime::simulated::Failure;
-use quorate_node::runtime::simulated::{Process, Record, name, stand_still};
+use quorate_node::runtime::simulated::name;
 use quorate_transport::Firewall;
 
 use super::Simulation;
 pub use super::phases::phase_of;
 use super::seeds::EXPECTED_PANIC;
 pub use super::seeds::run_seed;
-use crate::{Cluster, Health};
+use crate::Health;
 
 /// All that [`phase_of`] returns.
 pub const PHASES: [&str; 8] = [
@@ -29,85 +25,9 @@ pub const PHASES: [&str; 8] = [
     "seal",
 ];
 
-/// Returns the disk of the calling process.
-pub fn disk() -> MemDisk {
-    process().disk.clone()
-}
-
-/// Returns the directory whose files lie on [`disk`].
-pub fn root() -> PathBuf {
-    process().dir.clone()
-}
-
-/// Returns the number of the calling host or client.
-pub fn own_id() -> u64 {
-    process().id
-}
-
-/// Returns the wall clock of the calling process, since 1970.
-pub fn wall_time() -> Duration {
-    process().unix_time()
-}
-
-/// Lets that clock jump ahead, until the process ends.
-pub fn set_clock_ahead(jump: Duration) {
-    process().epoch.update(|epoch| epoch + jump);
-}
-
-fn process() -> Rc<Process> {
-    Process::current().expect("the caller is a simulated program")
-}
-
 /// Lets this run go on after each panic whose message contains `text`.
 pub fn expect_panic(text: &'static str) {
     EXPECTED_PANIC.set(Some(text));
-}
-
-/// Lets the calling state machine loop for ever. Other tasks of its process go on.
-pub fn hang() -> ! {
-    stand_still()
-}
-
-/// Ends the calling process within its state machine, as an overflow of the stack does. It starts
-/// again a second later.
-pub fn abort() -> ! {
-    process().abort();
-    stand_still()
-}
-
-/// Runs `work`, apart from the times in which its process is paused.
-///
-/// # Cancel safety
-/// As that of `work`.
-pub async fn pausable<T>(work: impl Future<Output = T>) -> T {
-    quorate_node::runtime::simulated::pausable(work).await
-}
-
-/// Tells the drawn faults that the calling host begins a phase at which they should aim.
-pub fn begin_phase(phase: &'static str) {
-    if let Some(process) = Process::current() {
-        process.record.phase.set(Some((phase, process.id)));
-    }
-}
-
-/// Notes that the run has reached a rare state.
-pub fn reach(state: &str) {
-    if let Some(record) = Record::current() {
-        record.reached.borrow_mut().insert(state.to_owned());
-    }
-}
-
-/// Returns `true` if a host obeys drops or moves that its catalog lacks.
-pub fn has_older_catalog(host: &Cluster) -> bool {
-    host.has_older_catalog()
-}
-
-/// Shuts a host down so that its next start has to read snapshots.
-///
-/// # Cancel safety
-/// Not safe to cancel: the host may go on or stop.
-pub async fn shut_down_with_snapshots(host: &Cluster) {
-    host.shut_down_with_snapshots().await;
 }
 
 impl Simulation {
@@ -178,7 +98,7 @@ impl Simulation {
         self.record.repairs.borrow().clone()
     }
 
-    /// Returns the rare states that the run has [reached](reach).
+    /// Returns the rare states that the run has reached.
     pub fn reached(&self) -> BTreeSet<String> {
         self.record.reached.borrow().clone()
     }

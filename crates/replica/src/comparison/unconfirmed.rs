@@ -30,14 +30,12 @@ impl Comparison {
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Holds the state back until another member has confirmed it. Call it before the first input.
-    #[doc(hidden)]
     pub fn await_confirmation(&mut self) {
         self.condition.on_unconfirmed();
         self.comparison.last_old = self.log.status().last;
     }
 
     /// Returns `true` from [`Self::await_confirmation`] until the state is confirmed.
-    #[doc(hidden)]
     pub const fn is_unconfirmed(&self) -> bool {
         self.condition.is_unconfirmed()
     }

@@ -35,7 +35,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Keeps a returning member excluded until an entry names it as a voter, even if the others are
     /// no quorum. Empty founders would otherwise elect each other, and contradict what a third has
     /// committed. Call this only if somebody else begins a lost log again.
-    #[doc(hidden)]
     pub const fn forbid_empty_return(&mut self) {
         self.returning.may_be_empty = false;
     }
@@ -50,7 +49,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Lets this founder campaign at once. Call this only after [`Self::found`], and again
     /// while the others may have missed its questions.
-    #[doc(hidden)]
     pub fn campaign_first(&mut self, now: Instant) {
         self.log.campaign_first(now);
     }

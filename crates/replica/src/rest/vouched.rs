@@ -229,26 +229,22 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     ///
     /// The driver then begins each iteration with [`Self::hear_hosts`], and has its host send
     /// heartbeats as [`Self::vouching_interval`] says.
-    #[doc(hidden)]
     pub const fn rely_on_hosts(&mut self) {
         self.rest.vouched.has_host = self.rest.after.is_some();
     }
 
     /// Returns the interval at which the receiver of these facts has to hear this host from now on.
-    #[doc(hidden)]
     pub fn vouching_interval(&self, info: &SenderInfo) -> Option<Duration> {
         let stands = matches!(info.relation, Some(Relation::Leads | Relation::Follows));
         self.rest.vouched.interval.filter(|_| stands)
     }
 
     /// Returns `true` while hosts vouch for the members, whether the log rests or works.
-    #[doc(hidden)]
     pub const fn is_vouched_for(&self) -> bool {
         self.rest.vouched.is_in_force
     }
 
     /// Returns `true` while the host is so late that the log should leave out what can wait.
-    #[doc(hidden)]
     pub fn is_host_overloaded(&self) -> bool {
         let vouched = &self.rest.vouched;
         vouched.is_in_force
@@ -259,7 +255,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Returns `true` if this member has just applied a write that came alone. Another flush then
     /// ends its work, for which it would otherwise need a timer.
-    #[doc(hidden)]
     pub fn has_applied_lone_write(&self) -> bool {
         let vouched = &self.rest.vouched;
         vouched.woken_by.is_some()
@@ -280,7 +275,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Lets the log hear each peer whose word stands, as of the last `contact` with its host.
-    #[doc(hidden)]
     pub fn hear_hosts(
         &mut self,
         now: Instant,
@@ -322,7 +316,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Notes that `peer`, whose start number is `life`, may have missed messages or fallen silent.
-    #[doc(hidden)]
     pub fn on_contact_changed(&mut self, peer: NodeId, life: Life, out: &mut Effects<L, S>) {
         if !self.rest.vouched.has_host {
             return;

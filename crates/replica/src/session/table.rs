@@ -35,7 +35,6 @@ pub(crate) struct Sessions {
 ///
 /// They decide what is applied, so they must be equal on all members and never change. Only simulations and tests use others
 /// than the default.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionLimits {
     /// Largest number of sessions.

@@ -23,7 +23,6 @@ pub struct SnapshotFetch {
 
 impl SnapshotFetch {
     /// Returns a fetch that has stored nothing yet.
-    #[doc(hidden)]
     pub const fn begun(snapshot: SnapshotMeta, from: NodeId, attempt: u64) -> Self {
         Self {
             snapshot,

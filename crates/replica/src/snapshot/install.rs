@@ -110,7 +110,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Takes the result of [`EntryTask::Read`]. `page` is `None` if that entry is not on disk.
-    #[doc(hidden)]
     pub fn on_entries_read(
         &mut self,
         first: Position,
@@ -166,7 +165,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Records that the driver has dropped the snapshot of the own state that it was writing, if
     /// there was one. That snapshot would keep the old state in memory beside the loaded one.
-    #[doc(hidden)]
     pub const fn on_snapshot_dropped(&mut self) {
         self.snapshots.on_dropped();
     }

@@ -16,7 +16,6 @@ use crate::Replica;
 use crate::write::switch::latest_version;
 
 /// Description of a machine that has the state of a snapshot, with all else that loading would give.
-#[doc(hidden)]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StateNote {
     snapshot: SnapshotMeta,
@@ -35,7 +34,6 @@ fn digest_of<S: StateMachine>(machine: &S) -> Option<u64> {
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Stops applying, and requests a snapshot of the present state. Returns `true` while it is worth
     /// waiting for that.
-    #[doc(hidden)]
     pub fn freeze(&mut self) -> bool {
         // A state in doubt must not replace the snapshot from which it can be rebuilt.
         if !self.condition.may_extend() || self.comparison.is_undecided() {
@@ -48,7 +46,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Returns the note for the machine, if that has the state of the newest snapshot.
-    #[doc(hidden)]
     pub fn state_note(&self) -> Option<StateNote> {
         let snapshot = self.snapshots.newest()?;
         if !self.condition.may_extend() || snapshot.position != self.state.applied {
@@ -67,7 +64,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Ends the replica and returns its machine.
-    #[doc(hidden)]
     pub fn into_machine(self) -> S {
         self.state.machine
     }

@@ -27,7 +27,6 @@ const QUESTION: u32 = 1;
 const TASKS_MAX: usize = 16;
 
 /// Work on the entries on disk, for a driver that has called [`Replica::share_entries`].
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EntryTask {
     /// Describe the stream of the entries from `first` to the end of `upto`, then call
@@ -72,20 +71,17 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Lets this member send and fetch entries on disk, and free its state before it loads another.
     ///
     /// Only for a driver whose snapshots are on disk, and that carries out each [`EntryTask`].
-    #[doc(hidden)]
     pub const fn share_entries(&mut self) {
         self.snapshots.share_entries();
         self.installing.may_release = true;
     }
 
     /// Removes the next task for the driver. It comes after the effects so far.
-    #[doc(hidden)]
     pub fn next_entry_task(&mut self) -> Option<EntryTask> {
         self.entry_tasks.pop_front()
     }
 
     /// Returns the snapshot that the one of [`Effect::Receive`] continues, if it holds only entries.
-    #[doc(hidden)]
     pub fn continued_by(&self, received: SnapshotMeta) -> Option<SnapshotMeta> {
         match self.snapshots.fetch.as_ref()?.part {
             Part::Entries { base, entries } if entries == received => Some(base),
@@ -95,7 +91,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Records that the snapshot being fetched was refused by the store, and not for lack of room.
     /// If it holds only entries, the next fetch gets the whole state.
-    #[doc(hidden)]
     pub fn on_fetch_refused(&mut self, received: SnapshotMeta) {
         if let Some(base) = self.continued_by(received) {
             self.snapshots.failed_base = Some(base);
@@ -132,7 +127,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Answers the question of `to`. `found` is `None` if an entry is not on disk.
-    #[doc(hidden)]
     pub fn on_entries_described(
         &mut self,
         now: Instant,

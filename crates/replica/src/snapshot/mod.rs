@@ -118,7 +118,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Returns the size of the last complete snapshot, and that of the entries applied since.
-    #[doc(hidden)]
     pub const fn snapshot_sizes(&self) -> (u64, u64) {
         let (_, sizes) = self.snapshots.parts();
         (
@@ -129,7 +128,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Requests a snapshot behind which a start has nothing to apply. Returns `false` if this is no
     /// time for one.
-    #[doc(hidden)]
     pub fn shorten_replay(&mut self) -> bool {
         // A state in doubt must not replace the snapshot from which it can be rebuilt.
         let is_sound = self.condition.may_extend() && !self.comparison.is_undecided();

@@ -62,7 +62,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Accepts a command as [`Self::submit`] does, which the caller has checked in place of the machine.
-    #[doc(hidden)]
     pub fn submit_checked(
         &mut self,
         clock: Clock,
@@ -103,7 +102,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Returns how many bytes of commands clients can submit at once without a rejection, by the
     /// rate at which commands have completed. Each command counts for 128 bytes beside its own.
-    #[doc(hidden)]
     pub fn burst_bytes(&self) -> u64 {
         self.writes.burst()
     }

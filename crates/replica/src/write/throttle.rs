@@ -105,7 +105,6 @@ impl Throttle {
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Says which members are going to vote. That holds for the fetches that are under way.
-    #[doc(hidden)]
     pub fn expect_voters(&mut self, voters: &[NodeId]) {
         for (member, round) in self.throttle.rounds.iter_mut() {
             round.is_expected = voters.contains(member);

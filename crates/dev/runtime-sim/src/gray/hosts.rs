@@ -64,7 +64,7 @@ pub(super) fn spec(name: &str) -> LogSpec {
 
 /// Returns the file to which the calling host saves a log.
 pub(super) fn backup_file() -> PathBuf {
-    internals::root().join("rescued")
+    quorate_node::runtime::simulated::root().join("rescued")
 }
 
 impl Shared {

@@ -5,9 +5,10 @@ use std::collections::{BTreeSet, HashSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate::simulation::internals::{root, run_seed};
+use quorate::simulation::internals::run_seed;
 use quorate::simulation::{Outcome, SimulatedHost, Simulation};
 use quorate::{ApplyContext, Client, Cluster, LogSpec, Position, Queryable, TypedStateMachine};
+use quorate_node::runtime::simulated::root;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use quorate::simulation::internals::{disk, root};
 use quorate_journal::Disk;
+use quorate_node::runtime::simulated::{disk, root};
 
 /// A directory that ends with its simulation.
 pub(crate) struct TempDir {

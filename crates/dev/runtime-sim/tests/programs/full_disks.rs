@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::simulation::internals::disk;
 use quorate::simulation::{Outcome, SimulatedHost, Simulation, simulate};
 use quorate::{
     ApplyContext, DiskMachine, ErrorKind, LogContext, LogSpec, Queryable, TypedStateMachine,
 };
 use quorate_journal::Disk;
+use quorate_node::runtime::simulated::disk;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio::time::timeout;

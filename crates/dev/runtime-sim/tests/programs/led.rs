@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate::simulation::internals::root;
 use quorate::simulation::{Outcome, SimulatedHost, Simulation, simulate};
 use quorate::{ClientError, ErrorKind, Led, LogSpec, NodeId, Position, ReadLevel};
+use quorate_node::runtime::simulated::root;
 use quorate_runtime_sim::list::List;
 
 /// Id of the item at whose sight a task fails once.

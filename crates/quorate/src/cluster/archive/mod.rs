@@ -34,7 +34,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use object_store;
 use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
 

@@ -5,12 +5,12 @@ use std::path::Path;
 
 use bytes::Bytes;
 use quorate::archive::{Archive, ArchiveError, Moment, Offline};
-use quorate::simulation::internals::root;
 use quorate::simulation::{SimulatedHost, simulate};
 use quorate::{
     ApplyContext, ClusterConfig, DiskMachine, LogContext, LogSpec, Queryable, StateMachine,
     TypedStateMachine,
 };
+use quorate_node::runtime::simulated::root;
 use quorate_runtime_sim::store::FaultyStore;
 use serde::{Deserialize, Serialize};
 

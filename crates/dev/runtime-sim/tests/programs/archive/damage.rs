@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use quorate::archive::object_store::ObjectStoreExt;
+use object_store::ObjectStoreExt;
 use quorate::archive::{Archive, ArchiveError, Moment, Offline};
-use quorate::simulation::internals::root;
 use quorate::simulation::simulate;
 use quorate::{ApplyContext, Position, Queryable, TypedStateMachine};
+use quorate_node::runtime::simulated::root;
 use quorate_runtime_sim::list::{Item, List};
 use quorate_runtime_sim::store::FaultyStore;
 use serde::{Deserialize, Serialize};

@@ -4,12 +4,12 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate::archive::object_store::ObjectStoreExt;
-use quorate::archive::object_store::path::Path;
+use object_store::ObjectStoreExt;
+use object_store::path::Path;
 use quorate::archive::{Archive, Moment, Restore};
-use quorate::simulation::internals::{disk, root, set_clock_ahead, wall_time};
 use quorate::simulation::{SimulatedHost, Simulation, elapsed, simulate};
 use quorate::{Cluster, LogSpec, NodeId};
+use quorate_node::runtime::simulated::{disk, root, set_clock_ahead, wall_time};
 use quorate_runtime_sim::list::List;
 use quorate_runtime_sim::store::FaultyStore;
 use tokio::time::sleep;

@@ -13,12 +13,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::TryStreamExt;
-use quorate::archive::object_store::ObjectStore;
-use quorate::archive::object_store::path::Path;
+use object_store::ObjectStore;
+use object_store::path::Path;
 use quorate::archive::{Archive, ArchiveError, Moment, Offline};
-use quorate::simulation::internals::{root, wall_time};
 use quorate::simulation::{SimulatedHost, Simulation, elapsed};
 use quorate::{Cluster, ClusterConfig, LogSpec, Position, ReadLevel, Timestamp};
+use quorate_node::runtime::simulated::{root, wall_time};
 use quorate_runtime_sim::list::List;
 use quorate_runtime_sim::store::FaultyStore;
 use tokio::time::sleep;

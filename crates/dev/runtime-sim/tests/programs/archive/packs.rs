@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate::archive::object_store::ObjectStoreExt;
+use object_store::ObjectStoreExt;
 use quorate::archive::{Archive, ArchiveError, Moment};
 use quorate::simulation::{Simulation, simulate};
 use quorate::{Cluster, LogSpec, NodeId};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use object_store::ObjectStoreExt;
 use quorate::ReadLevel::Linearizable;
-use quorate::archive::object_store::ObjectStoreExt;
 use quorate::archive::{Archive, Moment, Restore};
 use quorate::simulation::simulate;
 use quorate::{Cluster, ClusterConfig, LogSpec, NodeId};

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::archive::{Archive, Moment};
-use quorate::simulation::internals::set_clock_ahead;
 use quorate::simulation::{SimulatedHost, Simulation, elapsed, simulate};
 use quorate::{ClusterConfig, LogSpec, NodeId};
+use quorate_node::runtime::simulated::set_clock_ahead;
 use quorate_runtime_sim::list::List;
 use quorate_runtime_sim::store::FaultyStore;
 use tokio::time::sleep;

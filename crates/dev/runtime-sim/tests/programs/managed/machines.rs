@@ -140,7 +140,7 @@ fn one_call_switches_all_logs_also_later_ones_and_the_health_names_older_hosts()
         host.backup("a", ReadLevel::Linearizable, &backups[1].1)
             .await
             .unwrap();
-        shut_down_with_snapshots(&hosts[3]).await;
+        hosts[3].shut_down_with_snapshots().await;
         let mut later = Vec::new();
         for policy in ["paxos", "primary-backup"] {
             later.push(

@@ -16,7 +16,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate::simulation::internals::shut_down_with_snapshots;
 use quorate::{Client, Cluster, ClusterConfig, Health, LogSpec, Queryable};
 use quorate_core::{ApplyContext, NodeId, ReadLevel, TypedStateMachine};
 use quorate_node::SessionConfig;
@@ -121,7 +120,7 @@ impl Hosts {
     /// Stops a host if it runs, and starts it. A new id adds a host.
     async fn restart(&mut self, id: u64) -> &Cluster {
         if let Some(host) = self.running.remove(&id) {
-            shut_down_with_snapshots(&host).await;
+            host.shut_down_with_snapshots().await;
         }
         self.start_host(id).await;
         &self[id]
