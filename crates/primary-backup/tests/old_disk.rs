@@ -82,9 +82,11 @@ fn deliver(
     (receiver, to): (&mut PrimaryBackup, NodeId),
     message: Message,
 ) -> Option<Message> {
-    let mut info = SenderInfo::default();
-    info.life = Some(Life(2));
-    info.disproves = sender.disproves(to);
+    let mut info = SenderInfo {
+        life: Some(Life(2)),
+        disproves: sender.disproves(to),
+        ..SenderInfo::default()
+    };
     sender.describe(&mut info);
     receiver.on_sender(Instant::ZERO, from, &info);
     sent(receiver, Input::Receive { from, message })

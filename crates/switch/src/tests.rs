@@ -252,8 +252,10 @@ fn a_replica_answers_no_question_of_a_later_generation_and_retires() {
             log,
             Restored::empty(Nothing),
         );
-        let mut info = SenderInfo::default();
-        info.generation = generation;
+        let info = SenderInfo {
+            generation,
+            ..SenderInfo::default()
+        };
         let question = ReplicaMessage::ReadAt {
             round: Serial::default(),
             lease: false,

@@ -103,7 +103,7 @@ impl Generator {
             };
             let plan = self.clone();
             Source::Thread(spawn_blocking(move || {
-                plan.prepare_thread();
+                Self::raise_file_limit();
                 match plan.share {
                     1 => plan.send(target, through, begin),
                     share => plan.send(Shared::new(target, share), through, begin),
@@ -113,7 +113,7 @@ impl Generator {
         Ok(Running { begin, source })
     }
 
-    fn prepare_thread(&self) {
+    fn raise_file_limit() {
         // Each client may need a file. If the limit stays too low, connecting reports it.
         let mut limit = getrlimit(Resource::Nofile);
         limit.current = limit.maximum;

@@ -70,7 +70,7 @@ fn run_all(word: &str) -> Result<()> {
     let queue = Mutex::new(SCENES.into_iter().filter(|scene| scene.contains(word)));
     let next = || queue.lock().expect("the filter does not panic").next();
     let has_failed = AtomicBool::new(false);
-    let work = || {
+    let run_scenes = || {
         while let Some(scene) = next() {
             let begun = Instant::now();
             match run(scene) {
@@ -84,7 +84,7 @@ fn run_all(word: &str) -> Result<()> {
     };
     thread::scope(|scope| {
         for _ in 0..WORKERS {
-            scope.spawn(work);
+            scope.spawn(run_scenes);
         }
     });
     if has_failed.into_inner() {

@@ -211,10 +211,12 @@ fn restarted_founders_of_a_log_in_memory_wait_if_a_catalog_can_begin_it_again() 
             wall: Timestamp::ZERO,
         };
         // A second founder has restarted, so the third is no quorum.
-        let mut info = SenderInfo::default();
-        info.life = Some(Life(9));
-        info.returning = true;
-        info.met_former = true;
+        let info = SenderInfo {
+            life: Some(Life(9)),
+            returning: true,
+            met_former: true,
+            ..SenderInfo::default()
+        };
         let message = ReplicaMessage::Seek {
             sought: Position::ZERO,
         };

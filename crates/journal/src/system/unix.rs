@@ -71,11 +71,11 @@ fn the_lock_and_flock_exclude_each_other() -> io::Result<()> {
 
     let file = tempfile::NamedTempFile::new()?;
     let try_lock = || lock(file.path(), OpenOptions::new().write(true));
-    let try_flock = || flock(file.as_file(), FlockOperation::NonBlockingLockExclusive);
+    let as_former_release = || flock(file.as_file(), FlockOperation::NonBlockingLockExclusive);
     let locked = try_lock()?.expect("nobody has the lock");
-    assert_eq!(try_flock(), Err(Errno::WOULDBLOCK));
+    assert_eq!(as_former_release(), Err(Errno::WOULDBLOCK));
     drop(locked);
-    try_flock()?;
+    as_former_release()?;
     assert!(try_lock()?.is_none());
     Ok(())
 }

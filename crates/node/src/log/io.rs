@@ -319,7 +319,9 @@ impl LogIo {
                 "too many members lost data at once to leave a quorum: \
                  they continue with what they have, and acknowledged writes may be lost"
             ),
-            _ => tracing::info!("this member has caught up: it votes and counts again"),
+            Participation::Full => {
+                tracing::info!("this member has caught up: it votes and counts again")
+            }
         }
     }
 

@@ -27,6 +27,12 @@ enum Content<T> {
     Free(u32),
 }
 
+impl<T> Default for PendingRequests<T> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl<T> PendingRequests<T> {
     /// Creates an empty table.
     pub const fn new() -> Self {

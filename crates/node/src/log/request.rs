@@ -156,8 +156,8 @@ impl<S: StateMachine> Request<S> {
                 Self::Write { command, .. } => command.len(),
                 Self::Read { query, .. } => size_of_val(&**query),
                 Self::Inspect { look } => size_of_val(&**look),
-                Self::Observe(_) => 0,
-                Self::Open { .. }
+                Self::Observe(_)
+                | Self::Open { .. }
                 | Self::Close { .. }
                 | Self::Switch { .. }
                 | Self::Feed { .. }
@@ -183,9 +183,9 @@ impl<S: StateMachine> Request<S> {
             Self::Open { answer, .. } => fail(answer, failure),
             Self::Close { answer, .. } | Self::Switch { answer } => fail(answer, failure),
             Self::Read { query, .. } => query(Err(failure)),
-            Self::Observe(_) => {}
             // The dropped sender tells the client.
-            Self::Inspect { .. }
+            Self::Observe(_)
+            | Self::Inspect { .. }
             | Self::Feed { .. }
             | Self::Digest { .. }
             | Self::Backup { .. }

@@ -27,8 +27,10 @@ fn leader(able: &[u64]) -> Bench {
     bench.order(Order::Configure(0, vec![1, 2, 3]));
     bench.order(Order::Lead(3)).order(Order::Lease(100));
     for member in [2, 3] {
-        let mut info = SenderInfo::default();
-        info.commits_early = able.contains(&member);
+        let info = SenderInfo {
+            commits_early: able.contains(&member),
+            ..SenderInfo::default()
+        };
         receive(
             &mut bench,
             member,
@@ -106,8 +108,10 @@ fn lease_read_waits_for_what_a_follower_may_have_committed() {
 fn question_of_a_follower_confirms_the_leader_of_its_epoch() {
     let mut bench = leader(&[2, 3]);
     let mut ask = |follows| {
-        let mut info = SenderInfo::default();
-        info.follows = follows;
+        let info = SenderInfo {
+            follows,
+            ..SenderInfo::default()
+        };
         let (round, lease) = (theirs(7), false);
         bench.seen();
         receive(

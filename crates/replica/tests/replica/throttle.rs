@@ -39,9 +39,11 @@ impl Leader {
 
     /// Lets the receiver send a message with these facts.
     fn hear(&mut self, matched: u64, fetched: Option<(u64, u64)>) {
-        let mut info = SenderInfo::default();
-        info.sent = Some(Duration::ZERO);
-        info.fetched = fetched;
+        let info = SenderInfo {
+            sent: Some(Duration::ZERO),
+            fetched,
+            ..SenderInfo::default()
+        };
         let message = (ReplicaMessage::Log(Order::Matched(matched)), info);
         let Bench {
             replica,
@@ -152,9 +154,11 @@ fn slows_beside_a_silent_voter(promotion: Option<AutoPromotion>, expected: &[Nod
     } = &mut replacing.bench;
     for (millis, received) in [(0, 1), (300, 4), (300, 7)] {
         clock.now = clock.now + Duration::from_millis(millis);
-        let mut info = SenderInfo::default();
-        info.sent = Some(Duration::ZERO);
-        info.fetched = Some((received, 1 << 40));
+        let info = SenderInfo {
+            sent: Some(Duration::ZERO),
+            fetched: Some((received, 1 << 40)),
+            ..SenderInfo::default()
+        };
         let message = (ReplicaMessage::Log(Order::Doubt(false)), info);
         replica.receive(*clock, NodeId(4), message, out);
         replica.expect_voters(expected);

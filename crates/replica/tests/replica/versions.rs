@@ -9,9 +9,11 @@ use crate::support::Bench;
 impl Bench {
     /// Receives a control message of member 2, whose program knows commands up to this version.
     fn hear_version(&mut self, version: Option<u16>) -> &mut Self {
-        let mut info = SenderInfo::default();
-        info.wall = Some(Timestamp(5000));
-        info.commands = version;
+        let info = SenderInfo {
+            wall: Some(Timestamp(5000)),
+            commands: version,
+            ..SenderInfo::default()
+        };
         let parcel = ReplicaMessage::Log(Order::Write);
         self.replica
             .receive(self.clock, NodeId(2), (parcel, info), &mut self.out);

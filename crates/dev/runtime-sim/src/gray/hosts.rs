@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::archive::{Archive, Offline};
-use quorate::simulation::{Outcome, SimulatedHost, Simulation, internals};
+use quorate::simulation::{Outcome, SimulatedHost, Simulation};
 use quorate::{Cluster, ClusterConfig, LogSpec, Policy};
 use tokio::time::{sleep, timeout};
 

@@ -317,7 +317,7 @@ pub(super) async fn restore(dir: &Path) -> Result<()> {
                 sql::knows_its_migrations(&Database::new(
                     host.restore(name, LogSpec::default(), file).await?,
                 ))
-                .await?
+                .await?;
             }
             "tape" => drop(host.restore::<Tape>(name, LogSpec::default(), file).await?),
             _ => drop(

@@ -15,6 +15,7 @@ use crate::support::TextSnapshot;
 /// After the switch to version 2, a number counts a hundred times. So the sum shows where in the
 /// log the switch was.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(clippy::struct_field_names, reason = "the stored data has these names")]
 pub(super) struct Sum {
     log: String,
     pub(super) sum: u64,
