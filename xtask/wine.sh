@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 
 target=x86_64-pc-windows-gnu
 work=$PWD/target/wine
-[ $# -gt 0 ] || set -- -p quorate-journal -p quorate-node --features quorate-node/metrics,quorate-node/tls
+[ $# -gt 0 ] || set -- -p quorate-journal -p quorate-node -p quorate --features quorate/metrics,quorate/tls
 [ -z "${CROSS_RUST:-}" ] || PATH=$CROSS_RUST/bin:$PATH
 for program in wine x86_64-w64-mingw32-gcc; do
     command -v $program >/dev/null || { echo "$program is missing: see docs/internals/testing.md" >&2; exit 1; }

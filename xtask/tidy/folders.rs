@@ -8,7 +8,11 @@ use anyhow::Result;
 use super::workspace::Workspace;
 
 /// Modules whose folders import in one direction.
-const LAYERED: [&str; 2] = ["crates/kv/src/server", "crates/node/src"];
+const LAYERED: [&str; 3] = [
+    "crates/kv/src/server",
+    "crates/node/src",
+    "crates/quorate/src",
+];
 
 /// Returns every import that is part of a circle through two folders or more.
 pub(crate) fn check_directions(workspace: &Workspace) -> Result<Vec<String>> {

@@ -6,8 +6,9 @@ use super::workspace::Workspace;
 
 /// Crates that programs with other flags than the server's embed.
 #[rustfmt::skip]
-const LIBRARIES: [&str; 10] = [
-    "core", "host", "journal", "node", "paxos", "primary-backup", "raft", "replication", "switch", "transport",
+const LIBRARIES: [&str; 13] = [
+    "core", "engine", "journal", "node", "paxos", "placement", "primary-backup", "quorate", "raft",
+    "replica", "replication", "switch", "transport",
 ];
 const TRANSLATIONS: &str = "crates/kv/src/config/flags.rs";
 /// Flags of the compiler and of cargo, which the command that repeats a simulation has.

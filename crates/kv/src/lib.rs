@@ -17,8 +17,8 @@
 //! assert_eq!(store.get(b"greeting").as_deref(), Some(&b"hello"[..]));
 //! assert_eq!(store.dbsize(), 2);
 //! ```
-//! `quorate-node` replicates it: `Node::propose` takes the bytes of [`Command::encode`], and `Node::read` gives access to
-//! `&KvStore`.
+//! The crate `quorate` replicates it: `Node::propose` takes the bytes of [`Command::encode`], and
+//! `Node::read` gives access to `&KvStore`.
 //!
 //! The feature `server` adds the server and the binary `quorate-kv`. `metrics`, `scripts` and `tls` add metrics, Lua scripts and
 //! encryption to it. All are on by default.

@@ -243,7 +243,8 @@ impl<T: TypedStateMachine> StateMachine for T {
             Encoding::write_postcard(reply, stored)
         };
         if encoded.is_err() {
-            // Older programs keep these bytes, which is harmless unless they read as another reply.
+            // These bytes count for the digest in every release. They are harmless unless they read
+            // as another reply.
             stored.clear();
             let is_written = crate::codec::append(reply, stored).is_ok();
             if !is_written || postcard::from_bytes::<T::Reply>(stored).is_ok() {

@@ -206,7 +206,7 @@ pub struct BackupFile {
     pub position: Position,
     /// `true` if each chunk of the state follows its length.
     pub has_lengths: bool,
-    /// Name of the log. `None` if an older program may have to read the file.
+    /// Name of the log. `None` in older files, and in that of a machine alone.
     pub log: Option<String>,
 }
 

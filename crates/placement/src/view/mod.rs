@@ -8,8 +8,8 @@
 //! | `judge.rs`, `log_findings.rs` | the findings of the cluster, and those of each log |
 //! | `blame.rs` | whether a fault is that of a copy or of its log |
 //! | `words.rs` | the words and the next steps for each cause |
-//! | `step.rs` | the words for each step |
-//! | `lines.rs` | the commands of a console that take a step |
+//! | `step.rs` | the plain words for each step |
+//! | `wording.rs` | how a front end brings its own words for a step |
 //! | `sentences.rs` | the problems, notes and unmet goals, which repeat the findings as text |
 //! | `json.rs` | the serialized form of the health |
 //! | `standing.rs` | whether a copy is live, catching up, stalled or silent |

@@ -75,7 +75,7 @@ impl Cluster {
             // later call.
             let call = Arc::new(());
             let caller = Arc::downgrade(&call);
-            let label = label(&self.catalog(), name);
+            let label = name.to_owned();
             // A copy has one export at a time, which a paused caller must not keep.
             let written = in_task(async move {
                 for _ in 0..Download::ATTEMPTS_MAX {
@@ -84,7 +84,7 @@ impl Cluster {
                         kind: log.kind.clone(),
                         position: download.position,
                         has_lengths: download.has_lengths,
-                        log: label.clone(),
+                        log: Some(label.clone()),
                     };
                     match write(download, head, &path, caller.clone()).await {
                         Err(ClusterError::Log(ClientError::TimedOut)) => {}
@@ -258,12 +258,6 @@ pub(super) fn read_copy<S: StateMachine>(
         member.damage.get_or_insert(gap);
     }
     Ok(Some(member))
-}
-
-/// Returns the name for a backup's head, once all hosts can read such a head. They have learned
-/// that together with version 3 of the catalog.
-fn label(catalog: &Catalog, name: &str) -> Option<String> {
-    (catalog.version_in_use() >= 3).then(|| name.to_owned())
 }
 
 fn head_of<S: StateMachine>(kind: &str, position: Position) -> BackupFile {
