@@ -29,6 +29,10 @@ const LIBRARY: Names = &[
 ];
 #[rustfmt::skip]
 const NODE_ON_RAFT: Names = &["quorate", "quorate-core", "quorate-node", "quorate-raft", "quorate-transport"];
+#[rustfmt::skip]
+const SIMULATED_RUNTIME: Names = &[
+    "quorate", "quorate-core", "quorate-journal", "quorate-node", "quorate-placement", "quorate-sqlite", "quorate-transport",
+];
 /// Crates that nobody embeds.
 const TOOLS: Names = &[
     "quorate-benches",
@@ -110,18 +114,7 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         "quorate-tutorial" | "quorate-jobs" => (&["quorate", "quorate-console"], &[]),
         "quorate-fixtures" => (&[], NODE_ON_RAFT),
         // Its operator reads the hidden next steps, and its tests also start single nodes.
-        "quorate-runtime-sim" => (
-            &[
-                "quorate",
-                "quorate-core",
-                "quorate-journal",
-                "quorate-node",
-                "quorate-placement",
-                "quorate-sqlite",
-                "quorate-transport",
-            ],
-            NODE_ON_RAFT,
-        ),
+        "quorate-runtime-sim" => (SIMULATED_RUNTIME, NODE_ON_RAFT),
         "quorate-kv" | "quorate-benches" => return None,
         // Core, handoff, and every crate without a rule.
         _ => (&[], &[]),

@@ -275,7 +275,11 @@ mod tests {
     fn the_simulators_have_each_invariant_that_may_stay_open() -> Result<()> {
         let mut source = String::new();
         for folder in ["sim/src", "dev", "quorate/src/simulation"] {
-            for file in source_files(&root().join("crates").join(folder))? {
+            let files = source_files(&root().join("crates").join(folder))?;
+            for file in files
+                .iter()
+                .filter(|file| file.extension() == Some("rs".as_ref()))
+            {
                 source += &fs::read_to_string(file)?;
             }
         }

@@ -370,7 +370,8 @@ fn control_characters_of_a_member_do_not_reach_the_terminal() {
     let address = listener.local_addr().unwrap().to_string();
     thread::spawn(move || {
         let (mut client, _) = listener.accept().unwrap();
-        let answers = "*4\r\n$2\r\nid\r\n$1\r\n1\r\n$6\r\nhealth\r\n$6\r\na\x1b[2J\n\r\n*0\r\n";
+        let answers = "*6\r\n$2\r\nid\r\n$1\r\n1\r\n$7\r\nversion\r\n$5\r\n0.2.0\r\n\
+                       $6\r\nhealth\r\n$6\r\na\x1b[2J\n\r\n*0\r\n";
         client.write_all(answers.as_bytes()).unwrap();
         io::copy(&mut client, &mut io::sink())
     });

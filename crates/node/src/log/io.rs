@@ -320,7 +320,7 @@ impl LogIo {
                  they continue with what they have, and acknowledged writes may be lost"
             ),
             Participation::Full => {
-                tracing::info!("this member has caught up: it votes and counts again")
+                tracing::info!("this member has caught up: it votes and counts again");
             }
         }
     }

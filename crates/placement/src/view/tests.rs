@@ -511,9 +511,11 @@ fn a_catalog_whose_other_hosts_are_empty_needs_a_new_cluster() {
     for host in [1, 2] {
         bench.report(host).copies.clear();
     }
-    let step = bench.health().findings[0].next_step();
+    let finding = &bench.health().findings[0];
+    let step = finding.next_step();
+    assert!(step.contains("of host 3,"), "{step}");
     assert!(
-        step.contains("of host 3,") && step.contains("new cluster"),
+        matches!(finding.steps()[..], [super::Step::RescueAll(_)]),
         "{step}"
     );
 }

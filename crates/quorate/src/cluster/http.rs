@@ -31,7 +31,7 @@ impl Cluster {
     /// The port changes nothing. It has neither TLS nor passwords, and shows the names of all logs.
     ///
     /// ```no_run
-    /// # async fn run(cluster: quorate_node::Cluster) -> std::io::Result<()> {
+    /// # async fn run(cluster: quorate::Cluster) -> std::io::Result<()> {
     /// let listener = tokio::net::TcpListener::bind("127.0.0.1:9000").await?;
     /// tokio::spawn(cluster.serve_http(listener));
     /// # Ok(())
@@ -60,7 +60,7 @@ impl Cluster {
         self.metrics_in(Form::Compact).await
     }
 
-    /// Returns the [health](Health::metrics) and the [metrics of this host](quorate_node::Host::metrics),
+    /// Returns the [health](Health::metrics) and the [metrics of this host](crate::Host::metrics),
     /// in the text format of Prometheus. In the latter, a log is labelled with `log-` and its
     /// number, and has over 100 series. For many logs, use [`Self::compact_metrics`].
     ///

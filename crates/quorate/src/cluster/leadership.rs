@@ -28,7 +28,7 @@ impl Cluster {
     /// that does not know the former indexes of the name.
     ///
     /// ```no_run
-    /// # async fn run(cluster: quorate_node::Cluster) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn run(cluster: quorate::Cluster) -> Result<(), Box<dyn std::error::Error>> {
     /// # async fn send_reminders(_: quorate_core::Position) {}
     /// let mut leadership = cluster.leadership("orders").await?;
     /// loop {

@@ -319,7 +319,7 @@ impl Cluster {
     }
 
     /// Drains a host, and then removes it. If it runs, it ends as
-    /// [`ClusterEnd::Removed`](quorate_node::ClusterEnd::Removed).
+    /// [`ClusterEnd::Removed`](crate::ClusterEnd::Removed).
     ///
     /// # Errors
     /// As [`Self::drain`].
@@ -363,7 +363,7 @@ impl Cluster {
     }
 
     /// Makes the copy on this host the primary of a primary-backup log, as
-    /// [`Node::promote`](quorate_node::Node::promote) does. It needs no quorum of the catalog.
+    /// [`Node::promote`](crate::Node::promote) does. It needs no quorum of the catalog.
     ///
     /// The cluster does that by itself where it loses nothing. Otherwise the health names the host.
     ///

@@ -28,7 +28,7 @@ pub struct ClientConfig {
     /// Addresses at which members [serve clients](crate::serve_clients), as `host:port`. Names are
     /// resolved at each attempt.
     pub members: Vec<String>,
-    /// [History](quorate_node::Node::history) of the log. Default: that of the first member that answers.
+    /// [History](crate::Node::history) of the log. Default: that of the first member that answers.
     pub history: Option<HistoryId>,
     /// Timeouts of commands and reads.
     pub timeouts: SessionConfig,
@@ -67,13 +67,13 @@ impl ClientConfig {
 /// each call begins at the nearest live copy. Otherwise it stays with a member that answers.
 ///
 /// Clones share the connections and the session. Concurrent commands are applied
-/// in any order, as in a [`Session`](quorate_node::Session).
+/// in any order, as in a [`Session`](crate::Session).
 ///
 /// A future that is dropped or not polled stops no other caller. A client may be used on several
 /// runtimes, and outlive them. For a runtime without worker threads, its connections run on a thread
 /// named `quorate-client`, of which a process has at most one.
 ///
-/// A client belongs to one [history](quorate_node::Node::history) of one log, and sends nothing to members of another.
+/// A client belongs to one [history](crate::Node::history) of one log, and sends nothing to members of another.
 ///
 /// ```no_run
 /// # use quorate::{ClusterId, ReadLevel};

@@ -2,7 +2,7 @@
 //!
 //! 1. [`Client`] encodes a command, and `members` repeats it through one member after another.
 //! 2. `connection` sends it as one of the `messages`, on a [channel](quorate_transport::channel).
-//! 3. `port` checks the `limits`, and `calls` passes it to the member's [`Node`](quorate_node::Node).
+//! 3. `port` checks the `limits`, and `calls` passes it to the member's [`Node`](crate::Node).
 //!
 //! In a cluster, `hosts` finds a log, `route` follows it, and each request names it. Only `client`
 //! and `machine` are compiled for each state machine.

@@ -85,7 +85,7 @@ impl<A: DeserializeOwned> Watch<A> {
     ///
     /// # Cancel safety
     /// Safe to cancel: the watch goes on following the log. The next call gets an answer that a
-    /// member has given or confirmed within the [`patience`](quorate_node::SessionConfig::patience).
+    /// member has given or confirmed within the [`patience`](crate::SessionConfig::patience).
     pub async fn next(&mut self) -> Result<Applied<A>, ClientError> {
         decode(&poll_fn(|context| self.answers.poll(context)).await?)
     }

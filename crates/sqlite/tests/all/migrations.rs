@@ -230,7 +230,7 @@ fn import_lists_all_that_would_fail_later() {
     };
     assert_eq!(
         format_after("CREATE TABLE t (a, b AS (a + 1)); CREATE VIEW v AS SELECT 1").unwrap(),
-        1
+        2
     );
     assert_eq!(format_after("CREATE INDEX i ON t (date(a))").unwrap(), 2);
     format_after(

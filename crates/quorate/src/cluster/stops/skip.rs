@@ -71,7 +71,7 @@ impl Cluster {
     /// host that has the log's kind of state machine.
     ///
     /// ```no_run
-    /// # async fn run(cluster: quorate_node::Cluster) -> Result<(), quorate_node::ClusterError> {
+    /// # async fn run(cluster: quorate::Cluster) -> Result<(), quorate::ClusterError> {
     /// let skip = cluster.skip_command("acme").await?;
     /// println!("{skip}");
     /// skip.confirm().await?;
