@@ -1,7 +1,7 @@
 //! Limit on the calls that a host works on at once, while it is late.
 //!
 //! A host without processor time to spare runs its timers late, or lets thousands of tasks wait. It
-//! then admits only as many calls as it has recently ended within [`WAIT`], so that none waits much
+//! then admits only as many calls as it has recently ended within `WAIT`, so that none waits much
 //! longer, and refuses the others before it spends work on them. The duration of calls alone would
 //! not do as the sign, because it includes slow disks and long links.
 //!

@@ -1,6 +1,6 @@
 //! One log: its task, its handle, and the queues between them.
 //!
-//! A host gives it [`LogParts`](parts::LogParts), and nothing here knows if they are shared.
+//! A host gives it `LogParts`, and nothing here knows if they are shared.
 //! `start.rs` makes a run of them, `task.rs` waits for inputs and turns the engine, and `life.rs`
 //! ends, repairs and restarts the log. Only `engine.rs` depends on the protocol.
 

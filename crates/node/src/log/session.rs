@@ -11,7 +11,7 @@ use crate::log::request::{Applied, WriteKind};
 use crate::log::retries::{Endpoint, Retrying};
 use crate::log::typed::encode;
 
-/// Timeouts of a [`Session`] or a [`Client`](crate::Client).
+/// Timeouts of a [`Session`] or a `Client`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionConfig {
     /// Log time without a command after which the session expires. Default: 1 minute.

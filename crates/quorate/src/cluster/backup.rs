@@ -229,7 +229,7 @@ impl Cluster {
             tracing::warn!(log = ?name, "the backup may be incomplete: {damage}");
         }
         let mut head = head_of::<S>(&log.kind, member.position);
-        head.log = label(&catalog, name);
+        head.log = Some(name.to_owned());
         write_machine(member.state.machine(), &head, path)?;
         Ok(member)
     }
