@@ -58,7 +58,7 @@ check() {
 rustc --version
 # All features that users have. One list for both systems lets them share the macros.
 features=quorate/tls,quorate/metrics,quorate-kv/default,quorate-sim/default
-with_sqlite=(--exclude quorate-sqlite --exclude quorate-benches --exclude quorate-runtime-sim)
+with_sqlite=(--exclude quorate-sqlite --exclude quorate-benches --exclude quorate-runtime-sim --exclude quorate-stored-data)
 programs=(--workspace "${with_sqlite[@]}" --no-default-features --features "$features")
 pure=(-p quorate-core -p quorate-raft -p quorate-paxos -p quorate-primary-backup -p quorate-replica -p quorate-replication -p quorate-switch)
 # The bindings of SQLite come from the script that compiles its C, so it is checked only for this system.

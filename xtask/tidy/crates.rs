@@ -24,8 +24,8 @@ const RUNTIME: Names = &[
 ];
 #[rustfmt::skip]
 const LIBRARY: Names = &[
-    "quorate-core", "quorate-engine", "quorate-journal", "quorate-node", "quorate-paxos", "quorate-placement",
-    "quorate-primary-backup", "quorate-raft", "quorate-replica", "quorate-switch", "quorate-transport",
+    "quorate-core", "quorate-engine", "quorate-journal", "quorate-node", "quorate-placement",
+    "quorate-raft", "quorate-replica", "quorate-switch", "quorate-transport",
 ];
 #[rustfmt::skip]
 const NODE_ON_RAFT: Names = &["quorate", "quorate-core", "quorate-node", "quorate-raft", "quorate-transport"];
