@@ -515,7 +515,7 @@ fn a_catalog_whose_other_hosts_are_empty_needs_a_new_cluster() {
     let step = finding.next_step();
     assert!(step.contains("of host 3,"), "{step}");
     assert!(
-        matches!(finding.steps()[..], [super::Step::RescueAll(_)]),
+        matches!(finding.steps()[..], [Step::RescueAll(_)]),
         "{step}"
     );
 }
