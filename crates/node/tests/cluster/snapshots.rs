@@ -154,6 +154,10 @@ async fn a_restart_goes_on_from_the_snapshot_and_the_log_behind_it() {
     fill(&leader, 300).await;
     increment_surely(&leader, "a").await;
     until(&leader, |status| status.log.compacted.0 > 0).await;
+    // Each member stores its snapshots at its own pace, and a stop abandons one that is under way.
+    for member in cluster.members.values() {
+        until(member, |status| status.snapshot.is_some()).await;
+    }
     let before = cluster.agree().await;
     drop(leader);
     let ids: Vec<_> = cluster.members.keys().copied().collect();
