@@ -45,3 +45,4 @@ pub use crate::codec::append;
 pub use crate::digest::mix;
 pub use crate::time::{Earliest, earlier, earliest, pop_due};
 pub use crate::typed::encoding::{marked_cbor, switch_to};
+pub use crate::typed::hash_of;

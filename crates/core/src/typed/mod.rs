@@ -5,6 +5,7 @@ mod chunks;
 mod digest;
 pub(crate) mod encoding;
 mod fingerprint;
+mod hash;
 mod reasons;
 mod serialized;
 
@@ -20,6 +21,7 @@ use serde::de::DeserializeOwned;
 
 use self::chunks::{Chunks, Reader};
 pub use self::encoding::{Encoding, EncodingError, decode_command, encode_command};
+pub use self::hash::hash_of;
 pub use self::serialized::Serialized;
 use crate::machine::{ApplyContext, MalformedSnapshot, StateMachine};
 use crate::{Position, RequestError, Timestamp};

@@ -1,0 +1,395 @@
+//! The hash of a value, over the names and values that it shows to serde.
+//!
+//! Logs, snapshots and backups store these hashes, so the calculation must never change.
+
+use serde::ser::{self, Serialize, Serializer};
+
+use crate::digest::mix;
+
+/// Returns a hash of the names of fields and variants in `value`, and of their values.
+///
+/// These do not count: the names of types, the width of a number, the order of named fields, and
+/// the order within maps and sequences. serde shows a `HashSet` as a sequence, and its order
+/// differs between equal sets. All values that fail to serialize have the same hash.
+#[inline]
+pub fn hash_of<T: Serialize + ?Sized>(value: &T) -> u64 {
+    value.serialize(Hasher).unwrap_or(0)
+}
+
+/// Seeds, which keep values of different kinds apart.
+mod seed {
+    pub(super) const UNIT: u64 = 1;
+    pub(super) const BOOL: u64 = 2;
+    pub(super) const NUMBER: u64 = 3;
+    pub(super) const NEGATIVE: u64 = 4;
+    pub(super) const FLOAT: u64 = 5;
+    pub(super) const TEXT: u64 = 6;
+    pub(super) const BYTES: u64 = 7;
+    pub(super) const NONE: u64 = 8;
+    pub(super) const SOME: u64 = 9;
+    pub(super) const SEQUENCE: u64 = 10;
+    pub(super) const TUPLE: u64 = 11;
+    pub(super) const MAP: u64 = 12;
+    pub(super) const VARIANT: u64 = 13;
+}
+
+type Hashed<T = u64> = Result<T, core::fmt::Error>;
+type Name = &'static str;
+
+#[inline]
+fn of_bytes(seed: u64, bytes: &[u8]) -> u64 {
+    let (words, rest) = bytes.as_chunks();
+    let hash = words
+        .iter()
+        .fold(seed, |hash, word| mix(hash, u64::from_le_bytes(*word)));
+    // The leading 1 keeps the number of these bytes.
+    let last = rest
+        .iter()
+        .fold(1, |word, byte| word << 8 | u64::from(*byte));
+    mix(hash, last)
+}
+
+#[inline]
+fn of_variant(name: Name) -> u64 {
+    of_bytes(seed::VARIANT, name.as_bytes())
+}
+
+#[inline]
+fn of_number(seed: u64, magnitude: u128) -> u64 {
+    let low = mix(seed, magnitude as u64);
+    match (magnitude >> 64) as u64 {
+        0 => low,
+        high => mix(low, high),
+    }
+}
+
+/// Serializer whose result is the hash of one value.
+struct Hasher;
+
+/// Hash of a value with parts, while they are added.
+struct Parts {
+    /// Hash of the kind or variant, and of the parts whose order counts.
+    ordered: u64,
+    /// Sum of the hashes of the parts whose order does not count.
+    unordered: u64,
+    /// Hash of the key whose value comes next.
+    key: u64,
+}
+
+impl Parts {
+    #[inline]
+    #[expect(clippy::unnecessary_wraps, reason = "each caller returns it")]
+    const fn begin(seed: u64) -> Hashed<Self> {
+        Ok(Self {
+            ordered: seed,
+            unordered: 0,
+            key: 0,
+        })
+    }
+
+    #[inline]
+    fn add_in_order<T: Serialize + ?Sized>(&mut self, value: &T) -> Hashed<()> {
+        self.ordered = mix(self.ordered, value.serialize(Hasher)?);
+        Ok(())
+    }
+
+    #[inline]
+    fn add_under<T: Serialize + ?Sized>(&mut self, key: u64, value: &T) -> Hashed<()> {
+        let part = mix(key, value.serialize(Hasher)?);
+        self.unordered = self.unordered.wrapping_add(part);
+        Ok(())
+    }
+}
+
+/// Defines the methods for narrow numbers by the one for the widest number of their kind.
+macro_rules! widen {
+    ($wide:ident: $($method:ident($type:ty))*) => {$(
+        #[inline]
+        fn $method(self, number: $type) -> Hashed {
+            self.$wide(number.into())
+        }
+    )*};
+}
+
+impl Serializer for Hasher {
+    type Ok = u64;
+    type Error = core::fmt::Error;
+    type SerializeSeq = Parts;
+    type SerializeTuple = Parts;
+    type SerializeTupleStruct = Parts;
+    type SerializeTupleVariant = Parts;
+    type SerializeMap = Parts;
+    type SerializeStruct = Parts;
+    type SerializeStructVariant = Parts;
+
+    widen!(serialize_u128: serialize_u8(u8) serialize_u16(u16) serialize_u32(u32) serialize_u64(u64));
+    widen!(serialize_i128: serialize_i8(i8) serialize_i16(i16) serialize_i32(i32) serialize_i64(i64));
+    widen!(serialize_f64: serialize_f32(f32));
+
+    #[inline]
+    fn serialize_u128(self, number: u128) -> Hashed {
+        Ok(of_number(seed::NUMBER, number))
+    }
+
+    #[inline]
+    fn serialize_i128(self, number: i128) -> Hashed {
+        let seed = if number < 0 {
+            seed::NEGATIVE
+        } else {
+            seed::NUMBER
+        };
+        Ok(of_number(seed, number.unsigned_abs()))
+    }
+
+    #[inline]
+    fn serialize_f64(self, number: f64) -> Hashed {
+        // The bits of a NaN differ between processors.
+        let bits = if number.is_nan() {
+            u64::MAX
+        } else {
+            number.to_bits()
+        };
+        Ok(mix(seed::FLOAT, bits))
+    }
+
+    #[inline]
+    fn serialize_bool(self, value: bool) -> Hashed {
+        Ok(mix(seed::BOOL, value.into()))
+    }
+
+    #[inline]
+    fn serialize_char(self, value: char) -> Hashed {
+        self.serialize_str(value.encode_utf8(&mut [0; 4]))
+    }
+
+    #[inline]
+    fn serialize_str(self, text: &str) -> Hashed {
+        Ok(of_bytes(seed::TEXT, text.as_bytes()))
+    }
+
+    #[inline]
+    fn serialize_bytes(self, bytes: &[u8]) -> Hashed {
+        Ok(of_bytes(seed::BYTES, bytes))
+    }
+
+    #[inline]
+    fn serialize_none(self) -> Hashed {
+        Ok(mix(seed::NONE, 0))
+    }
+
+    #[inline]
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Hashed {
+        Ok(mix(seed::SOME, value.serialize(self)?))
+    }
+
+    #[inline]
+    fn serialize_unit(self) -> Hashed {
+        Ok(mix(seed::UNIT, 0))
+    }
+
+    #[inline]
+    fn serialize_unit_struct(self, _: Name) -> Hashed {
+        self.serialize_unit()
+    }
+
+    #[inline]
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: Name, value: &T) -> Hashed {
+        value.serialize(self)
+    }
+
+    #[inline]
+    fn serialize_unit_variant(self, _: Name, _: u32, variant: Name) -> Hashed {
+        Ok(of_variant(variant))
+    }
+
+    #[inline]
+    fn serialize_newtype_variant<T>(self, _: Name, _: u32, variant: Name, value: &T) -> Hashed
+    where
+        T: Serialize + ?Sized,
+    {
+        Ok(mix(of_variant(variant), value.serialize(self)?))
+    }
+
+    #[inline]
+    fn serialize_seq(self, _: Option<usize>) -> Hashed<Parts> {
+        Parts::begin(seed::SEQUENCE)
+    }
+
+    #[inline]
+    fn serialize_tuple(self, _: usize) -> Hashed<Parts> {
+        Parts::begin(seed::TUPLE)
+    }
+
+    #[inline]
+    fn serialize_tuple_struct(self, _: Name, _: usize) -> Hashed<Parts> {
+        Parts::begin(seed::TUPLE)
+    }
+
+    #[inline]
+    fn serialize_tuple_variant(self, _: Name, _: u32, variant: Name, _: usize) -> Hashed<Parts> {
+        Parts::begin(of_variant(variant))
+    }
+
+    #[inline]
+    fn serialize_map(self, _: Option<usize>) -> Hashed<Parts> {
+        Parts::begin(seed::MAP)
+    }
+
+    #[inline]
+    fn serialize_struct(self, _: Name, _: usize) -> Hashed<Parts> {
+        Parts::begin(seed::MAP)
+    }
+
+    #[inline]
+    fn serialize_struct_variant(self, _: Name, _: u32, variant: Name, _: usize) -> Hashed<Parts> {
+        Parts::begin(of_variant(variant))
+    }
+
+    /// Answers as both encodings do, so that the value shows the same parts.
+    #[inline]
+    fn is_human_readable(&self) -> bool {
+        false
+    }
+}
+
+/// Defines the items that all of serde's traits for parts have in common.
+macro_rules! end {
+    () => {
+        type Ok = u64;
+        type Error = core::fmt::Error;
+
+        #[inline]
+        fn end(self) -> Hashed {
+            Ok(mix(self.ordered, self.unordered))
+        }
+    };
+}
+
+impl ser::SerializeSeq for Parts {
+    end!();
+
+    #[inline]
+    fn serialize_element<T: Serialize + ?Sized>(&mut self, value: &T) -> Hashed<()> {
+        self.add_under(seed::SEQUENCE, value)
+    }
+}
+
+impl ser::SerializeMap for Parts {
+    end!();
+
+    #[inline]
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Hashed<()> {
+        self.key = key.serialize(Hasher)?;
+        Ok(())
+    }
+
+    #[inline]
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Hashed<()> {
+        self.add_under(self.key, value)
+    }
+}
+
+/// Implements the traits for parts that have a place, and no name.
+macro_rules! placed_parts {
+    ($($trait:ident::$method:ident),*) => {$(
+        impl ser::$trait for Parts {
+            end!();
+
+            #[inline]
+            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Hashed<()> {
+                self.add_in_order(value)
+            }
+        }
+    )*};
+}
+
+placed_parts!(
+    SerializeTuple::serialize_element,
+    SerializeTupleStruct::serialize_field,
+    SerializeTupleVariant::serialize_field
+);
+
+/// Implements the traits for parts that have a name.
+macro_rules! named_parts {
+    ($($trait:ident),*) => {$(
+        impl ser::$trait for Parts {
+            end!();
+
+            #[inline]
+            fn serialize_field<T: Serialize + ?Sized>(&mut self, name: Name, value: &T) -> Hashed<()> {
+                self.add_under(of_bytes(seed::TEXT, name.as_bytes()), value)
+            }
+        }
+    )*};
+}
+
+named_parts!(SerializeStruct, SerializeStructVariant);
+
+#[cfg(test)]
+mod tests {
+    use alloc::collections::BTreeMap;
+    use alloc::vec;
+    use std::collections::{HashMap, HashSet};
+
+    use serde::Serialize;
+
+    use super::hash_of;
+
+    #[derive(Serialize)]
+    struct Account {
+        cents: i64,
+        limit: i64,
+    }
+
+    #[derive(Serialize)]
+    enum Command {
+        PayIn(u64),
+        PayOut(u64),
+    }
+
+    #[test]
+    fn equal_hash_tables_have_equal_hashes() {
+        let tables = || {
+            let map: HashMap<u8, u8> = (0..99).map(|key| (key, key)).collect();
+            (map, (0..99).collect::<HashSet<u8>>())
+        };
+        assert_eq!(hash_of(&tables()), hash_of(&tables()));
+    }
+
+    #[test]
+    fn values_that_trade_places_change_the_hash() {
+        let account = |cents, limit| hash_of(&Account { cents, limit });
+        assert_ne!(account(1000, -1000), account(-1000, 1000));
+        let map = |first, second| hash_of(&BTreeMap::from([(1, first), (2, second)]));
+        assert_ne!(map(3, 4), map(4, 3));
+        assert_ne!(hash_of(&(1, 2)), hash_of(&(2, 1)));
+        let lists = |first, second| hash_of(&vec![vec![1, first], vec![2, second]]);
+        assert_ne!(lists(3, 4), lists(4, 3));
+    }
+
+    #[test]
+    fn names_of_fields_and_variants_count() {
+        #[derive(Serialize)]
+        struct Renamed {
+            balance: i64,
+            limit: i64,
+        }
+        let renamed = Renamed {
+            balance: 1,
+            limit: 2,
+        };
+        assert_ne!(hash_of(&renamed), hash_of(&Account { cents: 1, limit: 2 }));
+        assert_ne!(hash_of(&Command::PayIn(5)), hash_of(&Command::PayOut(5)));
+    }
+
+    #[test]
+    fn names_of_types_and_widths_of_numbers_do_not_count() {
+        #[derive(Serialize)]
+        struct Cents(u32);
+        assert_eq!(hash_of(&Cents(5)), hash_of(&5_i64));
+        assert_eq!(hash_of(&0.5_f32), hash_of(&0.5_f64));
+        assert_eq!(hash_of(&f64::NAN), hash_of(&-f64::NAN));
+        assert_ne!(hash_of(&-1_i64), hash_of(&u64::MAX));
+        assert_ne!(hash_of(&-1_i64), hash_of(&1_i64));
+    }
+}
