@@ -125,6 +125,9 @@ pub struct Catalog {
     pub is_upgraded: bool,
     /// `true` in version 3, which lists the former policies of each name.
     pub(crate) remembers_policies: bool,
+    /// `true` in version 4. Every host then runs 0.2.0 or later, and none can go back.
+    #[doc(hidden)]
+    pub is_fourth: bool,
     /// Versions of the kinds of state machine.
     pub(crate) versions: BTreeMap<String, Versions>,
 }
@@ -349,6 +352,7 @@ impl Default for Catalog {
             is_inherited: false,
             is_upgraded: false,
             remembers_policies: false,
+            is_fourth: false,
             versions: BTreeMap::new(),
         }
     }
@@ -466,7 +470,7 @@ impl TypedStateMachine for Catalog {
     type Command = Vec<Order>;
     type Reply = Vec<Outcome>;
 
-    const VERSION: u16 = 3;
+    const VERSION: u16 = 4;
     const KNOWS_CBOR: bool = false;
 
     fn apply(&mut self, at: ApplyContext, orders: Vec<Order>) -> Vec<Outcome> {
@@ -476,8 +480,8 @@ impl TypedStateMachine for Catalog {
 
     fn upgrade(version: u16, state: &[u8]) -> Result<Self, MalformedSnapshot> {
         match postcard::take_from_bytes(state) {
-            Ok((catalog, [])) if matches!(version, 1 | 2) => Ok(catalog),
-            _ => Err(MalformedSnapshot("not a catalog of version 1 or 2")),
+            Ok((catalog, [])) if matches!(version, 1..=3) => Ok(catalog),
+            _ => Err(MalformedSnapshot("not a catalog of version 1, 2 or 3")),
         }
     }
 
@@ -486,15 +490,18 @@ impl TypedStateMachine for Catalog {
     }
 
     fn version_in_force(&self) -> u16 {
-        1 + u16::from(self.is_upgraded) + u16::from(self.remembers_policies)
+        1 + u16::from(self.is_upgraded)
+            + u16::from(self.remembers_policies)
+            + u16::from(self.is_fourth)
     }
 
     // Keepers switch by an order, because that also reaches a catalog within another state machine.
     fn on_switch(&mut self, _: ApplyContext, version: u16) {
         self.is_upgraded = true;
-        if version >= 3 {
+        if version >= 3 && !self.remembers_policies {
             self.remember_policies();
         }
+        self.is_fourth |= version >= 4;
     }
 }
 

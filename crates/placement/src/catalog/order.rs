@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use quorate_core::parts::list_limit;
-use quorate_core::{Configuration, Durability, Epoch, NodeId, Policy, Position, Timestamp};
+use quorate_core::{
+    Configuration, Durability, Epoch, NodeId, Policy, Position, Timestamp, TypedStateMachine,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -152,6 +154,8 @@ pub enum Order {
     Succeed(u32, Succession),
     /// Puts version 3 in force. Programs that know only version 2 stop at this order.
     RememberPolicies,
+    /// Puts version 4 in force. Programs that know only version 3 stop at this order.
+    UpgradeToFourth,
 }
 
 impl Order {
@@ -169,6 +173,7 @@ impl Order {
             | Self::Seal { .. }
             | Self::Succeed(..) => 2,
             Self::RememberPolicies => 3,
+            Self::UpgradeToFourth => 4,
             _ => 1,
         }
     }
@@ -197,7 +202,13 @@ impl Catalog {
     /// The reason for a refusal.
     #[doc(hidden)]
     pub fn apply(&mut self, time: Timestamp, order: Order) -> Outcome {
-        if order.version() > 1 && !self.is_upgraded && order != Order::Upgrade {
+        let is_known = match order {
+            Order::Upgrade => true,
+            Order::RememberPolicies => self.is_upgraded,
+            Order::UpgradeToFourth => self.remembers_policies,
+            _ => order.version() <= self.version_in_force(),
+        };
+        if !is_known {
             return Err("the catalog is not upgraded yet".into());
         }
         let counts = !matches!(order, Order::Progress(..));
@@ -283,6 +294,7 @@ impl Catalog {
             }
             Order::Upgrade => self.is_upgraded = true,
             Order::RememberPolicies => self.remember_policies(),
+            Order::UpgradeToFourth => self.is_fourth = true,
             Order::WantVersion(kind, version) => self.want_version(kind, version)?,
             Order::SwitchVersion(kind, version) => self.switch_version(&kind, version)?,
             Order::SetPolicy(id, policy) => self.set_policy(id, policy)?,

@@ -36,7 +36,26 @@ enum Version {
     Inherited,
     Second(Box<Additions>),
     /// It adds the logs with their [`Log::former_policies`].
-    Third(Box<Additions>, Vec<(LogId, Vec<Policy>)>),
+    Third(Box<Additions>, FormerPolicies),
+    Fourth(Box<Additions>, FormerPolicies, Box<FourthAdditions>),
+}
+
+type FormerPolicies = Vec<(LogId, Vec<Policy>)>;
+
+/// Fields that version 4 adds.
+#[derive(Default, Serialize, Deserialize)]
+struct FourthAdditions {}
+
+impl FourthAdditions {
+    fn of(_catalog: &Catalog) -> Self {
+        Self {}
+    }
+
+    /// Returns `None` if the catalog lacks one of the logs.
+    fn add_to(self, catalog: &mut Catalog) -> Option<()> {
+        catalog.is_fourth = true;
+        Some(())
+    }
 }
 
 /// Fields that version 2 adds.
@@ -146,7 +165,13 @@ impl<'a, Inherited> Stored<'a, Inherited, Version> {
                     .all_logs()
                     .filter(|(_, log)| !log.former_policies.is_empty());
                 let former = logs.map(|(id, log)| (id, log.former_policies.clone()));
-                Version::Third(Box::new(Additions::of(catalog)), former.collect())
+                let additions = Box::new(Additions::of(catalog));
+                if catalog.is_fourth {
+                    let fourth = Box::new(FourthAdditions::of(catalog));
+                    Version::Fourth(additions, former.collect(), fourth)
+                } else {
+                    Version::Third(additions, former.collect())
+                }
             } else if catalog.is_upgraded {
                 Version::Second(Box::new(Additions::of(catalog)))
             } else {
@@ -169,18 +194,25 @@ impl<Inherited, Added: Into<Option<Version>>> Stored<'_, Inherited, Added> {
             is_managed: self.is_managed,
             voters: self.voters,
             is_inherited: is_inherited || matches!(version, Some(Version::Inherited)),
-            is_upgraded: matches!(version, Some(Version::Second(_) | Version::Third(..))),
-            remembers_policies: matches!(version, Some(Version::Third(..))),
+            is_upgraded: false,
+            remembers_policies: false,
+            is_fourth: false,
             versions: BTreeMap::new(),
         };
-        if let Some(Version::Third(_, former)) = &version {
-            for (id, policies) in former {
-                let log = Arc::make_mut(catalog.logs.get_mut(id)?);
-                log.former_policies.clone_from(policies);
-            }
+        let (second, third, fourth) = match version {
+            None | Some(Version::First | Version::Inherited) => return Some(catalog),
+            Some(Version::Second(second)) => (second, None, None),
+            Some(Version::Third(second, third)) => (second, Some(third), None),
+            Some(Version::Fourth(second, third, fourth)) => (second, Some(third), Some(fourth)),
+        };
+        catalog.is_upgraded = true;
+        second.add_to(&mut catalog)?;
+        catalog.remembers_policies = third.is_some();
+        for (id, policies) in third.into_iter().flatten() {
+            Arc::make_mut(catalog.logs.get_mut(&id)?).former_policies = policies;
         }
-        if let Some(Version::Second(additions) | Version::Third(additions, _)) = version {
-            additions.add_to(&mut catalog)?;
+        if let Some(fourth) = fourth {
+            fourth.add_to(&mut catalog)?;
         }
         Some(catalog)
     }

@@ -260,7 +260,12 @@ impl Bench {
     /// Returns the same without the orders that upgrade the catalog.
     fn orders(&mut self, reports: &[Report], members: &Configuration) -> Vec<Order> {
         let mut orders = self.all_orders(reports, members);
-        orders.retain(|order| !matches!(order, Order::Upgrade | Order::RememberPolicies));
+        orders.retain(|order| {
+            !matches!(
+                order,
+                Order::Upgrade | Order::RememberPolicies | Order::UpgradeToFourth
+            )
+        });
         orders
     }
 

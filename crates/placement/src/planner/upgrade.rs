@@ -9,17 +9,24 @@ use crate::view::View;
 /// the catalog's log, which has its founders before the catalog lists them.
 pub(super) fn switch_catalog(view: &View<'_>, members: &Configuration, orders: &mut Vec<Order>) {
     let logged = members.members().iter().map(|member| member.id);
-    let mut hosts = view.catalog.members().map(|(id, _)| id).chain(logged);
-    // A host whose release cannot read the new version is refused, and so looks silent.
-    if !hosts.all(|host| view.heard.report(host).is_some()) {
+    let hosts = view.catalog.members().map(|(id, _)| id).chain(logged);
+    // A host whose release cannot read version 3 is refused, and so looks silent.
+    let known = hosts.map(|host| Some(view.heard.report(host)?.details.catalog_version));
+    let Some(known_to_all) = known.min().flatten() else {
         return;
-    }
+    };
     if !view.catalog.is_upgraded {
         orders.push(Order::Upgrade);
     }
     // A program that embeds the catalog has formats of its own, and finds no log by its policy.
-    if !view.catalog.remembers_policies && !view.settings.is_embedded {
+    if view.settings.is_embedded {
+        return;
+    }
+    if !view.catalog.remembers_policies {
         orders.push(Order::RememberPolicies);
+    }
+    if !view.catalog.is_fourth && known_to_all >= 4 {
+        orders.push(Order::UpgradeToFourth);
     }
 }
 
