@@ -55,6 +55,11 @@ impl Wording for Advice {
                 "{plain}. Or accept that old writes may have other results, with the setting \
                  accept-build = {present:?}"
             ),
+            Step::GoBack { program, .. } => format!(
+                "{plain}. Or accept that acknowledged writes have other results, with the setting \
+                 accept-build = {program:?} on all hosts"
+            ),
+            Step::KeepCopy(_) => format!("{plain}, with keep-copy LOG --host HOST"),
             _ => return None,
         })
     }

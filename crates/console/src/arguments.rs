@@ -234,6 +234,13 @@ pub(crate) enum Order {
         #[arg(long, value_name = "INDEX")]
         keep: Vec<u64>,
     },
+    /// Lets a log whose copies differ without a majority go on with the state of one copy
+    KeepCopy {
+        log: String,
+        /// Host of that copy
+        #[arg(long)]
+        host: u64,
+    },
     /// Opens the copies of a log that were blamed for the end of a process that was only killed
     Retry { log: String },
     /// Uploads the whole state of a log to the archive again, after `verify` has found damage

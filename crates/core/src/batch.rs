@@ -84,6 +84,8 @@ impl Batch {
     const VERSIONS: u64 = 1 << 61;
     /// Number of the no-op that seals a generation.
     const SEAL: u64 = 1 << 60;
+    /// Number of the no-op at which the hashes of the replies begin again.
+    const RESTART_OF_HASHES: u64 = 1 << 59;
 
     /// Creates a batch without a command. Applying it advances log time to `time`.
     pub fn noop(time: Timestamp) -> Self {
@@ -129,6 +131,21 @@ impl Batch {
     #[doc(hidden)]
     pub fn is_seal(&self) -> bool {
         self.is_noop() && self.label().sequence == Self::SEAL
+    }
+
+    /// Creates the no-op at which all members begin the hashes of their replies again.
+    #[doc(hidden)]
+    pub fn restart_of_hashes() -> Self {
+        Self::noop_of(CommandId {
+            sequence: Self::RESTART_OF_HASHES,
+            ..CommandId::default()
+        })
+    }
+
+    /// Returns `true` for that no-op.
+    #[doc(hidden)]
+    pub fn restarts_hashes(&self) -> bool {
+        self.is_noop() && self.label().sequence == Self::RESTART_OF_HASHES
     }
 
     /// Returns the version in a no-op of [`Self::common_version`].

@@ -17,7 +17,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use smallvec::SmallVec;
 
-use crate::{Batch, SenderInfo, fields};
+use crate::{Batch, ReplayNotes, SenderInfo, fields};
 
 /// A message or record that may contain batches.
 pub trait VisitBatches {
@@ -85,11 +85,32 @@ pub fn encode<T: Serialize + VisitBatches>(value: &T) -> Encoded {
 ///
 /// Without any facts, the result is that of [`encode`].
 pub fn encode_with_info<T: Serialize + VisitBatches>(value: &T, info: &SenderInfo) -> Encoded {
+    encode_parts(value, |head| info.append_to(head))
+}
+
+/// Encodes a record with the notes of its member. Without any, the result is that of [`encode`].
+#[doc(hidden)]
+pub fn encode_record<T: Serialize + VisitBatches>(
+    record: &T,
+    notes: Option<ReplayNotes>,
+) -> Encoded {
+    encode_parts(record, |head| {
+        if let Some(notes) = notes {
+            notes.append_to(head);
+        }
+    })
+}
+
+/// Encodes `value`. `write_rest` appends the rest of the header behind it.
+fn encode_parts<T: Serialize + VisitBatches>(
+    value: &T,
+    write_rest: impl FnOnce(&mut Vec<u8>),
+) -> Encoded {
     // Enough for most heads, so that the vector need not grow.
     let mut head = Vec::with_capacity(192);
     head.extend([0; 4]);
     append(value, &mut head).expect("the types of this workspace serialize without failing");
-    info.append_to(&mut head);
+    write_rest(&mut head);
     let length = head.len() as u32 - 4;
     head[..4].copy_from_slice(&length.to_le_bytes());
     let head = Bytes::from(head);

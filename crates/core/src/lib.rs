@@ -89,6 +89,7 @@ mod last_segment;
 mod link;
 mod log;
 mod machine;
+mod notes;
 mod participation;
 #[doc(hidden)]
 pub mod parts;
@@ -111,11 +112,11 @@ mod typed;
 pub use ack::{UnknownWriteAck, WriteAck};
 pub use batch::{Batch, BatchBuilder, BatchHeader, BatchKind, CommandId};
 pub use budget::{BudgetError, ByteBudget};
-#[doc(hidden)]
-pub use codec::decode_into_info;
 pub use codec::{
     DecodeError, Encoded, VisitBatches, decode, decode_with_info, encode, encode_with_info,
 };
+#[doc(hidden)]
+pub use codec::{decode_into_info, encode_record};
 pub use configuration::{AutoPromotion, Change, ChangeError, Configuration, Member, VotingRole};
 pub use digest::StateDigest;
 pub use disk_state::{DiskState, Restorer};
@@ -138,6 +139,8 @@ pub use log::{
 #[doc(hidden)]
 pub use log::{Decoder, Envelope};
 pub use machine::{ApplyContext, Halted, MalformedSnapshot, SnapshotSource, StateMachine};
+#[doc(hidden)]
+pub use notes::ReplayNotes;
 pub use participation::{Participation, Retention};
 pub use parts::{DurableQueue, Limit, Proposals, Window};
 pub use policy::{Policy, PolicyError, Protocol};

@@ -352,6 +352,13 @@ pub trait ReplicatedLog: Sized {
         let _ = now;
     }
 
+    /// Writes a record that changes nothing, because the replica has notes for the journal. With
+    /// the default, those wait for the next record.
+    #[doc(hidden)]
+    fn repeat_record(&mut self, now: Instant, out: &mut Outbox<Self>) {
+        let _ = (now, out);
+    }
+
     /// Returns the decoder of messages, which also reads the facts about their sender. It can depend
     /// on a protocol that `config` names.
     #[doc(hidden)]

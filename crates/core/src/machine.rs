@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 
 use crate::disk_state::{DiskState, Restorer};
 use crate::typed::encoding::marked_cbor;
+use crate::typed::hash_of;
 use crate::{Batch, EncodingError, Position, RequestError, Timestamp};
 
 /// A deterministic state machine. The same commands in the same order give the same state and the same replies.
@@ -241,6 +242,43 @@ pub trait StateMachine: Sized + Send + 'static {
     /// another version. `None` switches the comparison off.
     fn digest_version(&self) -> Option<u16> {
         Some(1)
+    }
+
+    /// Returns `true` to get the checks of a [typed machine](crate::TypedStateMachine::COMPARED).
+    /// The result must not depend on the state. The default is `false`.
+    ///
+    /// Members then also compare a hash of the replies, a start checks its replay against the
+    /// former results, and members that differ without a majority serve nobody.
+    fn compares_replies(&self) -> bool {
+        false
+    }
+
+    /// Returns `true` if [`Self::digest`] has to read more than this many bytes. Finding out must
+    /// not take longer than that. Only a machine that compares replies is asked.
+    #[doc(hidden)]
+    fn digest_exceeds(&self, _bytes: u64) -> bool {
+        false
+    }
+
+    /// Applies a command for a machine that compares replies. It is one of a session if its reply
+    /// has to be `stored`.
+    ///
+    /// Returns the reply if it `is_awaited` on this member, and the hash of the reply unless the
+    /// command was left out.
+    #[doc(hidden)]
+    fn apply_hashed(
+        &mut self,
+        at: ApplyContext,
+        command: &[u8],
+        stored: Option<&mut Vec<u8>>,
+        is_awaited: bool,
+    ) -> (Option<Self::Reply>, Option<u64>) {
+        let reply = match stored {
+            Some(stored) => self.apply_in_session(at, command, stored, true),
+            None => Some(self.apply(at, command)),
+        };
+        let hash = reply.as_ref().map(hash_of);
+        (reply.filter(|_| is_awaited), hash)
     }
 }
 

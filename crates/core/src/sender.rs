@@ -37,7 +37,8 @@ pub struct SenderInfo {
     pub state: Option<StateDigest>,
     /// Digest on which a majority agrees, if it leads.
     pub agreed: Option<StateDigest>,
-    /// Log index at which the members' states differ without a majority, if it leads.
+    /// Log index at which the members' states differ without a majority, if it leads. A member that
+    /// compares replies also tells its leader.
     pub disputed: Option<Position>,
     /// `true` if the disk of the receiver has lost entries that it had confirmed to the sender.
     pub disproves: bool,
@@ -83,6 +84,15 @@ pub struct SenderInfo {
     /// `true` if it follows, has neither readers nor open commands, and lets its leader delay the news of a commit.
     #[doc(hidden)]
     pub can_wait: bool,
+    /// Digest of its replies.
+    #[doc(hidden)]
+    pub replies: Option<StateDigest>,
+    /// Digest of the replies on which a majority agrees, if it leads.
+    #[doc(hidden)]
+    pub agreed_replies: Option<StateDigest>,
+    /// Digest of the replies from before a start, which its replay has not reproduced.
+    #[doc(hidden)]
+    pub noted_replies: Option<StateDigest>,
 }
 
 /// Relation of a member to the receiver of its message. It lasts while the member's host is heard.
@@ -135,6 +145,9 @@ const FETCHED: [u8; 2] = [36, 37];
 const GENERATION: u8 = 38;
 const RELATION: u8 = 39;
 const CAN_WAIT: u8 = 40;
+const REPLIES: [u8; 3] = [45, 46, 47];
+const AGREED_REPLIES: [u8; 3] = [48, 49, 50];
+const NOTED_REPLIES: [u8; 3] = [51, 52, 53];
 
 impl SenderInfo {
     /// Appends the facts to `bytes`; nothing if there are none.
@@ -181,7 +194,13 @@ impl SenderInfo {
         );
         put(RELATION, self.relation.map(|relation| relation as u64));
         put(CAN_WAIT, self.can_wait.then_some(1));
-        for (tags, digest) in [(STATE, self.state), (AGREED, self.agreed)] {
+        for (tags, digest) in [
+            (STATE, self.state),
+            (AGREED, self.agreed),
+            (REPLIES, self.replies),
+            (AGREED_REPLIES, self.agreed_replies),
+            (NOTED_REPLIES, self.noted_replies),
+        ] {
             if let Some(StateDigest {
                 at,
                 version,
@@ -204,7 +223,7 @@ impl SenderInfo {
         }
         let mut parts = Parts::default();
         fields::read(bytes, |tag, value| {
-            if tag > CAN_WAIT {
+            if tag > NOTED_REPLIES[2] {
                 return Some(false);
             }
             self.set(tag, fields::number(value)?, &mut parts)?;
@@ -225,6 +244,9 @@ impl SenderInfo {
         };
         self.state = digest(parts.state);
         self.agreed = digest(parts.agreed);
+        self.replies = digest(parts.replies);
+        self.agreed_replies = digest(parts.agreed_replies);
+        self.noted_replies = digest(parts.noted_replies);
         self.stored = epoch(parts.stored_in).zip(parts.stored.map(Position));
         self.follows = epoch(parts.follows);
         self.fetched = parts.fetched[0].zip(parts.fetched[1]);
@@ -267,6 +289,11 @@ impl SenderInfo {
             CAN_WAIT => self.can_wait = holds,
             _ if among(&STATE) => parts.state[part(&STATE)] = Some(number),
             _ if among(&AGREED) => parts.agreed[part(&AGREED)] = Some(number),
+            _ if among(&REPLIES) => parts.replies[part(&REPLIES)] = Some(number),
+            _ if among(&AGREED_REPLIES) => {
+                parts.agreed_replies[part(&AGREED_REPLIES)] = Some(number);
+            }
+            _ if among(&NOTED_REPLIES) => parts.noted_replies[part(&NOTED_REPLIES)] = Some(number),
             _ if among(&STORED_IN) => parts.stored_in[part(&STORED_IN)] = Some(number),
             _ if among(&FOLLOWS) => parts.follows[part(&FOLLOWS)] = Some(number),
             _ if among(&FETCHED) => parts.fetched[part(&FETCHED)] = Some(number),
@@ -282,6 +309,9 @@ impl SenderInfo {
 struct Parts {
     state: [Option<u64>; 3],
     agreed: [Option<u64>; 3],
+    replies: [Option<u64>; 3],
+    agreed_replies: [Option<u64>; 3],
+    noted_replies: [Option<u64>; 3],
     stored: Option<u64>,
     stored_in: [Option<u64>; 2],
     follows: [Option<u64>; 2],
@@ -297,7 +327,15 @@ mod tests {
             round,
             node: NodeId(node),
         };
+        let digest = |at| StateDigest {
+            at: Position(at),
+            version: 4,
+            digest: 5,
+        };
         SenderInfo {
+            replies: Some(digest(1)),
+            agreed_replies: Some(digest(2)),
+            noted_replies: Some(digest(3)),
             wall: Some(Timestamp(1_700_000_000_000)),
             log_time: Some(Timestamp::ZERO),
             vote_hold: Some(Duration::from_millis(300)),
@@ -381,6 +419,9 @@ mod tests {
             &[38, 1, 3, 39, 1, 2, 40, 1, 1],
             &[12, 1, 9, 13, 1, 1, 14, 2, 1, 2],
             &[15, 1, 8, 16, 1, 2, 17, 0],
+            &[45, 1, 1, 46, 1, 4, 47, 1, 5],
+            &[48, 1, 2, 49, 1, 4, 50, 1, 5],
+            &[51, 1, 3, 52, 1, 4, 53, 1, 5],
         ];
         assert_eq!(bytes(&all()), golden.concat());
     }

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use quorate_core::{
-    ClusterId, Incarnation, Instant, Life, Mark, PersistedState, ReplicatedLog, RestoreError, Rng,
-    StateMachine, SurvivingLog,
+    ClusterId, Incarnation, Instant, Life, Mark, PersistedState, ReplayNotes, ReplicatedLog,
+    RestoreError, Rng, StateMachine, SurvivingLog,
 };
 use quorate_journal::{
     Disk, Identity, Journal, JournalError, Recovery, SnapshotStore, StreamId, surviving_records,
@@ -185,7 +185,7 @@ impl<D: Disk> Store<D> {
             return Err(RecoveryError::OtherMember);
         }
         let surviving = self.surviving_log::<L>(&log)?;
-        let log = self.restore_log::<L, S>(log, &state, now)?;
+        let (log, notes) = self.restore_log::<L, S>(log, &state, now)?;
         state::check(&log, state.restored.resumed())?;
         let durable = self.last();
         let is_used = durable.get() > self.record.initial_records();
@@ -199,6 +199,9 @@ impl<D: Disk> Store<D> {
         self.log_recovery(&state.snapshots);
         let mut replica = Replica::new(config, log, state.restored);
         self.configure(&mut replica);
+        if self.settings.is_persistent() {
+            replica.check_replay(notes);
+        }
         let start = Start {
             settings: self.settings,
             life: self.life,
@@ -240,7 +243,7 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Restores the log from the journal.
+    /// Restores the log from the journal, and returns it with the last notes there.
     ///
     /// Fails at the first record that cannot be read or decoded. Continuing without it could lose a
     /// vote or an acknowledged entry.
@@ -249,8 +252,9 @@ impl<D: Disk> Store<D> {
         log: L::Config,
         state: &LoadedState<D, S>,
         now: Instant,
-    ) -> Result<L, RecoveryError> {
+    ) -> Result<(L, Option<ReplayNotes>), RecoveryError> {
         let mut failed = None;
+        let mut notes = None;
         let decode = L::record_decoder(&log);
         let recorded = self.recovery().into_iter().flat_map(Recovery::records);
         let shared = self.shared.iter().flat_map(|shared| &shared.records);
@@ -258,6 +262,7 @@ impl<D: Disk> Store<D> {
             let decoded = record
                 .map_err(RecoveryError::Journal)
                 .and_then(|(mark, payload)| {
+                    notes = ReplayNotes::in_record(&payload).or(notes);
                     let record = decode(payload);
                     Ok((
                         mark,
@@ -280,7 +285,7 @@ impl<D: Disk> Store<D> {
             (_, Err(RestoreError::MissingSnapshot { .. }), Some(error)) => {
                 Err(error.clone().into())
             }
-            (_, restored, _) => Ok(restored?),
+            (_, restored, _) => Ok((restored?, notes)),
         }
     }
 

@@ -10,8 +10,8 @@ use std::path::Path;
 use bytes::Bytes;
 use quorate_core::{
     Batch, ByteBudget, ClusterId, Committed, Configuration, Encoded, Epoch, Founders, Generation,
-    Incarnation, Instant, Mark, NodeId, PersistedState, Position, ReplicatedLog, SnapshotMeta,
-    SnapshotSource, StateMachine, Status, Timestamp, encode,
+    Incarnation, Instant, Mark, NodeId, PersistedState, Position, ReplayNotes, ReplicatedLog,
+    SnapshotMeta, SnapshotSource, StateMachine, Status, Timestamp, encode,
 };
 use quorate_engine::StoredHistory;
 use quorate_journal::{
@@ -153,23 +153,34 @@ trait Entries {
     fn configuration(&self) -> &Configuration;
     fn held(&self, at: Position, bytes_max: u64) -> Option<(Epoch, Batch)>;
     fn ballot_at(&self, at: Position) -> Option<Epoch>;
+    fn notes(&self) -> Option<ReplayNotes>;
 }
 
-impl<L: ReplicatedLog> Entries for L {
+/// A log, and the last notes in its records.
+struct Noted<L> {
+    log: L,
+    notes: Option<ReplayNotes>,
+}
+
+impl<L: ReplicatedLog> Entries for Noted<L> {
+    fn notes(&self) -> Option<ReplayNotes> {
+        self.notes
+    }
+
     fn status(&self) -> Status {
-        ReplicatedLog::status(self)
+        self.log.status()
     }
 
     fn configuration(&self) -> &Configuration {
-        ReplicatedLog::configuration(self)
+        self.log.configuration()
     }
 
     fn held(&self, at: Position, bytes_max: u64) -> Option<(Epoch, Batch)> {
-        ReplicatedLog::held(self, at, bytes_max)
+        self.log.held(at, bytes_max)
     }
 
     fn ballot_at(&self, at: Position) -> Option<Epoch> {
-        ReplicatedLog::ballot_at(self, at)
+        self.log.ballot_at(at)
     }
 }
 
@@ -304,9 +315,11 @@ fn restore<'a, L: ReplicatedLog + 'a, R>(
     let decode = L::record_decoder(&config);
     let shown = || dir.display().to_string();
     let mut failed = None;
+    let mut notes = None;
     let mut records = all.iter().map_while(|&(mark, ref record)| {
         let read = payload(record).map_err(StartError::Journal);
         let record = read.and_then(|payload| {
+            notes = ReplayNotes::in_record(&payload).or(notes);
             decode(payload).map_err(|source| StartError::Record {
                 dir: shown(),
                 mark,
@@ -327,12 +340,11 @@ fn restore<'a, L: ReplicatedLog + 'a, R>(
     if let Some(error) = failed {
         return Err(error);
     }
-    Ok(Box::new(restored.map_err(|source| {
-        StartError::Restore {
-            dir: shown(),
-            source,
-        }
-    })?))
+    let log = restored.map_err(|source| StartError::Restore {
+        dir: shown(),
+        source,
+    })?;
+    Ok(Box::new(Noted { log, notes }))
 }
 
 /// Applies the entries of `log` behind `begin` to `base`, up to `upto` or the first one that is missing.
@@ -356,7 +368,7 @@ fn replay<S: StateMachine>(
         })
     });
     // Whoever rescues a log may do so because of this very command. The state is dropped after it.
-    let replayed = catch_panic(|| base.replay(entries)).map_err(|message| {
+    let replayed = catch_panic(|| base.replay_checked(entries, log.notes())).map_err(|message| {
         StartError::Panicked(format!(
             "the state machine has panicked at a command before position {next} ({message}): read \
              the log with a program that can apply it"

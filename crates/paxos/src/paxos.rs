@@ -427,6 +427,24 @@ impl ReplicatedLog for Paxos {
         }
     }
 
+    /// Repeats the last acceptance, because a promise or a checkpoint has to rise.
+    fn repeat_record(&mut self, _: Instant, out: &mut Out) {
+        let slots = &self.acceptor.slots;
+        let (first, ballot) = (slots.last(), self.acceptor.promised());
+        if first > slots.base()
+            && slots.ballot_at(first) == Some(ballot)
+            && let Some(value) = slots.run_at(first, first, u64::MAX)
+        {
+            let record = Record::Accept {
+                ballot,
+                chosen: slots.settled(),
+                first,
+                values: [value].into(),
+            };
+            self.write(record, out);
+        }
+    }
+
     fn too_far(&self) -> Option<Duration> {
         self.elector.too_far
     }

@@ -144,7 +144,12 @@ impl LogState {
 
     /// Returns `true` if its state takes no commands, although it has not halted.
     pub(crate) const fn refuses_commands(&self) -> bool {
-        self.copy.differs_since.is_some() || self.copy.is_unconfirmed || self.copy.is_unstorable
+        let copy = &self.copy;
+        copy.differs_since.is_some()
+            || copy.is_unconfirmed
+            || copy.is_unstorable
+            || copy.is_held_by_dispute
+            || copy.other_results_at.is_some()
     }
 
     pub(crate) fn leads(&self) -> bool {

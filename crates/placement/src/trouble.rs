@@ -92,6 +92,13 @@ pub enum Trouble {
     Outpaces {
         laggard: NodeId,
     },
+    OtherResults {
+        index: Position,
+        program: String,
+    },
+    CopiesDiffer {
+        since: Position,
+    },
 }
 
 impl Trouble {
@@ -110,6 +117,12 @@ impl Trouble {
         all.extend(halted.map(Self::halted));
         all.extend(state.hangs().then_some(Self::Hangs));
         all.extend(copy.differs_since.map(|_| Self::StateDiffers));
+        all.extend(copy.other_results_at.map(|index| Self::OtherResults {
+            index,
+            program: copy.program.clone().unwrap_or_default(),
+        }));
+        let held = copy.undecided_since.filter(|_| copy.is_held_by_dispute);
+        all.extend(held.map(|since| Self::CopiesDiffer { since }));
         all.extend(Self::of_builds(copy).filter(|_| copy.is_unconfirmed));
         all.extend(state.is_exhausted.then_some(Self::DiskExhausted));
         let is_undecodable = is_unsaved(Unsaved::Undecodable) || copy.is_unstorable;
@@ -126,7 +139,7 @@ impl Trouble {
             all.push(Self::fetching(fetch.stored, fetch.snapshot.bytes));
         }
         all.extend(state.is_returning.then_some(Self::Returning));
-        let disputed = undecided.or(copy.disputed_since);
+        let disputed = undecided.or(copy.disputed_since).filter(|_| held.is_none());
         all.extend(disputed.map(|since| Self::StateDisputed { since }));
         all.extend(copy.is_quorum_full.then_some(Self::QuorumFull));
         all.extend(copy.is_member_memory_full.then_some(Self::MemberMemoryFull));
@@ -244,7 +257,11 @@ impl Trouble {
     pub(crate) const fn is_fault(&self) -> bool {
         matches!(
             self,
-            Self::Halted { .. } | Self::Hangs | Self::Undecodable | Self::Failed(_)
+            Self::Halted { .. }
+                | Self::Hangs
+                | Self::Undecodable
+                | Self::Failed(_)
+                | Self::CopiesDiffer { .. }
         )
     }
 

@@ -416,6 +416,12 @@ impl ReplicatedLog for PrimaryBackup {
         }
     }
 
+    fn repeat_record(&mut self, _: Instant, out: &mut Out) {
+        if !self.state.unwritten {
+            self.persist(Record::Epoch(self.agreed.standing), out);
+        }
+    }
+
     fn deadline(&self) -> Option<Instant> {
         if self.resume.is_some() {
             return self.resume;

@@ -428,6 +428,12 @@ impl ReplicatedLog for Raft {
         }
     }
 
+    fn repeat_record(&mut self, _: Instant, out: &mut Out) {
+        if !self.snapshots.unwritten {
+            self.write_vote_again(out);
+        }
+    }
+
     fn too_far(&self) -> Option<Duration> {
         self.too_far
     }

@@ -43,6 +43,11 @@ impl Raft {
         if mark.get() - self.shown.get() < VOTE_EVERY {
             return;
         }
+        self.write_vote_again(out);
+    }
+
+    /// Writes term and vote as they are.
+    pub(crate) fn write_vote_again(&mut self, out: &mut Out) {
         let HardState { term, vote, .. } = self.hard;
         let record = Record::Vote {
             term,

@@ -30,7 +30,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 continue;
             }
             bytes += weight;
-            self.apply_run(&run, out);
+            self.apply_checked(&run, out);
             self.writes.on_applied(&run.batch);
             let state_bytes = self.state.machine.snapshot_bytes();
             self.snapshots.on_applied(run, weight, state_bytes);
@@ -119,6 +119,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                     book.version = Some((run.first, version));
                 }
                 book.is_sealed = run.batch.is_seal();
+                if run.batch.restarts_hashes() {
+                    self.restart_reply_hash(run.first);
+                }
             }
             BatchKind::Configuration => {
                 let configuration = run.batch.configured();
@@ -143,6 +146,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                     }
                 }
             }
+        }
+        if self.state.bookkeeping.replies.is_some() {
+            self.comparison.on_applied(run.last());
         }
         if !self.condition.is_halted() {
             (self.state.applied, self.state.epoch) = (run.last(), run.epoch);
@@ -207,13 +213,13 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if let Some(version) = self.state.machine.switch_in(command) {
             return self.apply_switch(at, version, ticket, out);
         }
-        let reply = self.state.machine.apply(at, command);
+        let reply = self.state.apply(at, command, None, ticket.is_some());
         let at = at.position;
         if self.state.machine.halted().is_some() {
             self.condition.on_machine_halt(at);
             return;
         }
-        if let Some(ticket) = ticket {
+        if let Some((ticket, reply)) = ticket.zip(reply) {
             out.push(Effect::Reply { ticket, at, reply });
         }
     }

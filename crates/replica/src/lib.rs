@@ -16,7 +16,7 @@
 //! | `member/` | membership changes, leadership transfers, members that return without their data |
 //! | `health/` | slow disks and links, and the automatic leadership transfer away from them |
 //! | `log_time/` | the clock that decides when keys and sessions expire |
-//! | `comparison/` | digests that members compare, and the repair of a state that differs |
+//! | `comparison/` | digests that members compare, the repair of a state that differs, and the check of a replay |
 //! | `rest/` | ticks and heartbeats that a log without work leaves out |
 //! | `space.rs`, `reserve.rs` | full disks and full memory |
 //! | `seal.rs` | the change of a running log to another protocol |
@@ -459,7 +459,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.disks.on_leadership(status.last);
             self.throttle = Throttle::default();
             self.leading.advance = None;
-            self.comparison.on_leadership();
+            self.comparison.on_leadership(status.last);
             // An appointed leader goes on from its own log. A later snapshot on its disk would keep it from storing its own.
             if !self.log.elects() && self.leads() {
                 (self.snapshots.fetch, self.snapshots.seeking) = (None, None);

@@ -150,7 +150,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let applied = self.state.applied;
         let failure = if level != ReadLevel::Local {
             RequestError::Stopped
-        } else if self.condition.is_rebuilding() {
+        } else if self.condition.is_rebuilding() || self.condition.contradicted_at().is_some() {
             let retry_after = self.config.retry_after;
             RequestError::Overloaded { retry_after }
         } else if after > applied {

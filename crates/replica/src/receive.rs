@@ -48,6 +48,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let view = LogView::new(&self.config, &self.log, &self.leading);
         self.comparison
             .on_digests(&view, &self.condition, from, info);
+        if let Some(note) = info.noted_replies {
+            self.comparison.notes.borrow(note, self.state.applied);
+        }
         self.disks.on_report(now, self.loading(), from, info);
         self.on_receiver(now, from, info);
         if parcel.heartbeat_kind().is_some() {

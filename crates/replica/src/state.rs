@@ -1,9 +1,11 @@
 //! Replicated state, and the queue of committed entries that are not applied yet.
 
 use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 
-use quorate_core::{Committed, Epoch, Position, StateMachine, Ticket, Timestamp};
+use quorate_core::{ApplyContext, Committed, Epoch, Position, StateMachine, Ticket, Timestamp};
 
+use super::comparison::replies::ReplyHash;
 use super::snapshot::bookkeeping::Bookkeeping;
 use super::snapshot::image::Restored;
 
@@ -16,7 +18,7 @@ pub(super) struct State<S> {
     pub(super) epoch: Epoch,
 }
 
-impl<S> State<S> {
+impl<S: StateMachine> State<S> {
     /// Creates the state of a snapshot, or the one before the first command.
     pub(super) fn of(mut restored: Restored<S>) -> Self {
         let snapshot = restored.snapshot;
@@ -26,6 +28,9 @@ impl<S> State<S> {
         let taken = snapshot.map(|snapshot| (snapshot.position, snapshot.epoch));
         let (applied, epoch) = resumed.or(taken).unwrap_or_default();
         restored.bookkeeping.skipped.begin(applied);
+        let replies = &mut restored.bookkeeping.replies;
+        let continued = replies.unwrap_or(ReplyHash::beginning_behind(applied));
+        *replies = restored.machine.compares_replies().then_some(continued);
         Self {
             machine: restored.machine,
             bookkeeping: restored.bookkeeping,
@@ -39,9 +44,29 @@ impl<S> State<S> {
         let last = self.bookkeeping.configured.as_ref();
         last.map_or(Position::ZERO, |(at, _)| *at)
     }
-}
 
-impl<S: StateMachine> State<S> {
+    /// Applies a command. It is one of a session if its reply has to be `stored`. May leave out the
+    /// reply unless it `is_awaited`.
+    #[inline]
+    pub(super) fn apply(
+        &mut self,
+        at: ApplyContext,
+        command: &[u8],
+        stored: Option<&mut Vec<u8>>,
+        is_awaited: bool,
+    ) -> Option<S::Reply> {
+        let machine = &mut self.machine;
+        match (&mut self.bookkeeping.replies, stored) {
+            (Some(replies), stored) => {
+                let (reply, hash) = machine.apply_hashed(at, command, stored, is_awaited);
+                replies.add(at, command, hash);
+                reply
+            }
+            (None, Some(stored)) => machine.apply_in_session(at, command, stored, is_awaited),
+            (None, None) => Some(machine.apply(at, command)),
+        }
+    }
+
     pub(super) fn next_expiry(&self) -> Option<Timestamp> {
         let sessions = self.bookkeeping.sessions.wakeup();
         sessions.into_iter().chain(self.machine.wakeup()).min()

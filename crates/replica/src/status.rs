@@ -32,6 +32,10 @@ pub struct ReplicaStatus {
     /// Log index at which the members' states differ, although a majority may yet decide. An idle
     /// log gets no further digests, so it may never reach [`Self::disputed_since`].
     pub undecided_since: Option<Position>,
+    /// `true` if the member serves nobody for that reason.
+    pub is_held_by_dispute: bool,
+    /// Log index up to which the replay has given the commands other results than they had.
+    pub other_results_at: Option<Position>,
     /// Last log index at which this member's state was that of a majority, or zero.
     ///
     /// States are compared twice a second, and before the first later log time behind an entry
@@ -71,6 +75,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             differs_since: self.condition.differs_since(),
             disputed_since: self.comparison.disputed_since(),
             undecided_since: self.comparison.undecided_since(),
+            is_held_by_dispute: self.condition.is_disputed(),
+            other_results_at: self.condition.contradicted_at(),
             agreed_upto: self.comparison.agreed_upto(),
             slows_writes_for: self.throttle.slows_writes_for(),
             outpaced: self.throttle.outpaced(),

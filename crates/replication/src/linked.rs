@@ -413,6 +413,11 @@ impl<L: ReplicatedLog> ReplicatedLog for Linked<L> {
         self.settle(now, out);
     }
 
+    fn repeat_record(&mut self, now: Instant, out: &mut Outbox<Self>) {
+        self.log.repeat_record(now, &mut self.inner);
+        self.pass_on(now, out);
+    }
+
     fn deadline(&self) -> Option<Instant> {
         let mut deadline = Earliest::NONE;
         deadline.add(self.log.deadline());

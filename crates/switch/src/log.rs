@@ -357,6 +357,15 @@ impl ReplicatedLog for SwitchableLog {
         }
     }
 
+    fn repeat_record(&mut self, now: Instant, out: &mut Out) {
+        if !self.is_retired {
+            any!(&mut self.running, running => {
+                running.log.repeat_record(now, &mut running.outbox);
+                running.pass_on(&mut self.journal, out);
+            });
+        }
+    }
+
     fn generation(&self) -> Option<RunningGeneration> {
         Some(RunningGeneration {
             number: self.journal.generation,

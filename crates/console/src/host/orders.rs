@@ -104,6 +104,7 @@ impl Session {
             Order::Promote { log, host, force } => self.promote(&log, host, force).await,
             Order::Switch { kind, wait } => self.switch(kind.as_deref(), wait).await,
             Order::Skip { log, keep } => self.skip(&log, &keep).await,
+            Order::KeepCopy { log, host } => self.keep_copy(&log, NodeId(host)).await,
             Order::Retry { log } => {
                 self.begin(format!("retry log {log:?}"), cluster.retry_log(&log))
                     .await?;
@@ -297,6 +298,18 @@ impl Session {
                 "ordered, but the switch waits until all hosts run that version: see `status`";
             Err(Failure::new(UNKNOWN, why))
         }
+    }
+
+    async fn keep_copy(&mut self, name: &str, kept: NodeId) -> Result {
+        let host = Arc::clone(&self.host);
+        self.confirm(format!(
+            "That replaces log {name:?} by the state of its copy on host {kept}. All writes stay, \
+             but clients of the other copies may have seen other results."
+        ))
+        .await?;
+        let what = format!("replace log {name:?} by its copy on host {kept}");
+        self.begin(what, host.cluster.keep_copy(name, kept)).await?;
+        self.done(&format!("log {name:?} serves again")).await
     }
 
     async fn skip(&mut self, name: &str, kept: &[u64]) -> Result {

@@ -2,12 +2,12 @@
 
 mod chunk_decoder;
 mod chunks;
-mod digest;
 pub(crate) mod encoding;
 mod fingerprint;
 mod hash;
 mod reasons;
 mod serialized;
+mod size;
 
 use alloc::format;
 use alloc::string::String;
@@ -86,11 +86,13 @@ pub trait TypedStateMachine: Clone + Serialize + DeserializeOwned + Send + 'stat
     #[doc(hidden)]
     const KNOWS_CBOR: bool = true;
 
-    /// Switches the comparison of the members' states on: a member whose state differs from that of the majority rebuilds it.
+    /// `false` switches off the checks that notice faulty memory, an `apply` that is not
+    /// deterministic, and a release that gives old commands other results.
     ///
-    /// Each member serializes its state twice a second for that, while clients write. Equal states must give equal bytes. A
-    /// `HashMap` does not, because its order differs from member to member.
-    const COMPARED: bool = false;
+    /// Members compare hashes of their replies and states, and a start compares its replay with the
+    /// former results. The order within maps and sequences does not count, so a `HashMap` is fine.
+    /// The cost for each command does not grow with the state.
+    const COMPARED: bool = true;
 
     /// Applies one command. It cannot fail: an invalid command gets a reply that says so.
     fn apply(&mut self, at: ApplyContext, command: Self::Command) -> Self::Reply;
@@ -286,12 +288,21 @@ impl<T: TypedStateMachine> StateMachine for T {
     }
 
     fn digest_version(&self) -> Option<u16> {
-        T::COMPARED.then_some(T::VERSION)
+        // Up to Quorate 0.1.5, the plain version stood for another calculation.
+        T::COMPARED.then_some(T::VERSION ^ (1 << 15))
     }
 
-    /// Serializes the whole state, which takes as long as a snapshot.
+    /// Reads the whole state, which takes almost as long as a snapshot.
     fn digest(&self) -> u64 {
-        digest::of(self)
+        hash_of(self)
+    }
+
+    fn compares_replies(&self) -> bool {
+        T::COMPARED
+    }
+
+    fn digest_exceeds(&self, bytes: u64) -> bool {
+        T::COMPARED && size::exceeds(self, bytes)
     }
 
     fn state_as_cbor(&self) -> Option<Vec<u8>> {
@@ -430,7 +441,8 @@ mod tests {
         );
         let whole = words().snapshot().next_chunk(99).expect("a chunk");
         assert_eq!(whole[..], *b"\x02\x00\x02\x01a\x02\x01b\x01");
-        assert_eq!(words().digest(), 3_056_545_325_812_545_173);
+        assert_eq!(words().digest(), 16_888_757_786_692_918_771);
+        assert_eq!(words().digest_version(), Some(0x8002), "0.1.5 has used 2");
     }
 
     #[test]

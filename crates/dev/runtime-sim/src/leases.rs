@@ -37,7 +37,6 @@ impl<const RELEASE: u16> TypedStateMachine for Leases<RELEASE> {
     type Reply = Granted;
 
     const VERSION: u16 = RELEASE;
-    const COMPARED: bool = true;
 
     fn apply(&mut self, at: ApplyContext, grant: Grant) -> Granted {
         let version = self.version_in_force();

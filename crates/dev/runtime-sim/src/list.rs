@@ -30,8 +30,6 @@ impl TypedStateMachine for List {
     type Command = (u64, String);
     type Reply = Item;
 
-    const COMPARED: bool = true;
-
     fn apply(&mut self, at: ApplyContext, (id, _): Self::Command) -> Item {
         self.times.push(at.time.0);
         self.items.push(Item {

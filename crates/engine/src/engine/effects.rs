@@ -1,7 +1,7 @@
 //! Execution of effects: records, messages, snapshot tasks and answers.
 
 use quorate_core::{
-    NodeId, ReplicatedLog, RequestError, SenderInfo, StateMachine, VisitBatches, encode,
+    NodeId, ReplicatedLog, RequestError, SenderInfo, StateMachine, VisitBatches, encode_record,
     encode_with_info,
 };
 use quorate_replica::{Clock, Effect, EntryTask, Event, ReplicaMessage};
@@ -42,7 +42,9 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             Effect::Persist { mark, record } => {
                 let mut commands = 0;
                 record.batches(&mut |batch| commands += batch.len());
-                self.journal.write(mark, commands, || encode(&record));
+                let notes = self.replica.notes();
+                self.journal
+                    .write(mark, commands, || encode_record(&record, notes));
             }
             Effect::Send { to, parcel } => self.send(clock, to, &parcel, driver.io()),
             Effect::Reclaim { below } => self.journal.reclaim(below, driver.io()),

@@ -69,6 +69,8 @@ pub struct Engine<L: ReplicatedLog, S: StateMachine> {
     stopping: Stopping,
     /// `true` if the driver keeps the machine after a stop.
     keeps_machine: bool,
+    /// `true` once a stop has noted the digest of the state.
+    has_noted_state: bool,
     /// Time at which the replica is told that its snapshot failed, which delays the next attempt.
     snapshot_failed_at: Option<Instant>,
     /// `true` from the founding by a member that [leads first](EngineConfig::leads_first), until there is a leader.
@@ -131,6 +133,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             replay_cost: ReplayCost::default(),
             stopping: Stopping::No,
             keeps_machine: false,
+            has_noted_state: false,
             snapshot_failed_at: None,
             now: Instant::ZERO,
             is_busy: true,
@@ -404,6 +407,18 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             && self.replica.shorten_replay()
     }
 
+    /// Notes the digest of the state, once. Returns `true` if another turn has to write a record.
+    fn note_state(&mut self) -> bool {
+        if std::mem::replace(&mut self.has_noted_state, true) {
+            return false;
+        }
+        let effects = self.effects.len();
+        self.replica.note_before_stop(self.now, &mut self.effects);
+        let has_record = self.effects.len() > effects;
+        self.is_busy |= has_record;
+        has_record
+    }
+
     fn stop_if_done(&mut self, driver: &impl Driver<L, S>) -> Result<(), End> {
         if self.stopping == Stopping::Asked {
             self.stopping = Stopping::Until(self.now + self.config.limits.stop_grace);
@@ -417,6 +432,9 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
                 let is_idle = !self.is_busy && !self.replica.is_saving();
                 let has_answered =
                     until <= self.now || (is_idle && !driver.owes_answers(&self.replica));
+                if has_answered && self.note_state() {
+                    return Ok(());
+                }
                 if has_answered && self.keeps_machine && self.replica.freeze() {
                     self.stopping = Stopping::Frozen(self.now + LAST_SNAPSHOT_MAX);
                     self.is_busy = true;

@@ -46,6 +46,10 @@ pub struct CopyStatus {
     pub disputed_since: Option<Position>,
     /// The same at once, although a majority may yet decide.
     pub undecided_since: Option<Position>,
+    /// `true` if it serves nobody for that reason.
+    pub is_held_by_dispute: bool,
+    /// Log index up to which its replay has given the commands other results than they had.
+    pub other_results_at: Option<Position>,
     /// `true` if it has run old commands with another build, until a copy confirms the result.
     pub is_unconfirmed: bool,
     /// `true` if its disk is full.
@@ -102,6 +106,8 @@ pub struct CopyStatus {
     pub damaged_files: Vec<String>,
     /// Build of its state machine. It is only filled in if there is trouble with builds.
     pub build: Option<String>,
+    /// Name by which an operator can accept other results. It is only filled in if there are any.
+    pub program: Option<String>,
     /// Another build, whose commands a start after a crash would run again.
     pub former_build: Option<String>,
     /// Command that its state machine could not apply.
@@ -204,6 +210,8 @@ impl CopyStatus {
             differs_since: None,
             disputed_since: None,
             undecided_since: None,
+            is_held_by_dispute: false,
+            other_results_at: None,
             is_unconfirmed: false,
             is_disk_full: false,
             is_exhausted: false,
@@ -240,6 +248,7 @@ impl CopyStatus {
             files_checked_at: None,
             damaged_files: Vec::new(),
             build: None,
+            program: None,
             former_build: None,
             halted: None,
             has_ended: false,
@@ -268,6 +277,8 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         copy.differs_since = status.differs_since;
         copy.disputed_since = status.disputed_since;
         copy.undecided_since = status.undecided_since;
+        copy.is_held_by_dispute = status.is_held_by_dispute;
+        copy.other_results_at = status.other_results_at;
         copy.is_unconfirmed = replica.is_unconfirmed();
 
         let space = replica.disk_space(self.now);

@@ -17,6 +17,9 @@ pub struct StateComparison {
     pub differs_since: Option<Position>,
     /// Log index at which the members' states differ, if no majority agrees on one.
     pub disputed_since: Option<Position>,
+    /// Log index up to which this program gives the commands other results than they had before
+    /// its start. The member keeps its files, and refuses clients.
+    pub other_results_at: Option<Position>,
     /// `true` while this member has no vote, because it lost confirmed data and does not hold
     /// everything again.
     pub returning: bool,
@@ -49,12 +52,27 @@ pub(super) fn note_changes(
     }
 }
 
+/// Logs that the replay has contradicted the member's notes, or that the majority has ended that.
+#[cold]
+pub(super) fn note_other_results(upto: Option<Position>) {
+    if let Some(upto) = upto {
+        tracing::error!(
+            %upto,
+            "this program gives old commands other results than they had, so this member serves \
+             nobody: go back to the former program, or release the change as a new version"
+        );
+    } else {
+        tracing::warn!("the majority has these results, too: check the memory of this host");
+    }
+}
+
 impl<S: StateMachine> Node<S> {
     /// Returns the result of comparing this member's state with those of the others.
     pub fn state_comparison(&self) -> StateComparison {
         self.look(|copy| StateComparison {
             differs_since: copy.differs_since,
             disputed_since: copy.disputed_since,
+            other_results_at: copy.other_results_at,
             returning: copy.is_returning,
         })
     }

@@ -56,6 +56,9 @@ pub(crate) trait AnyEngine<S: StateMachine>: Send {
     /// Holds the state back until another member has confirmed it.
     fn await_confirmation(&mut self);
 
+    /// Lets this start serve whatever results the old commands get.
+    fn accept_other_results(&mut self);
+
     /// Ends the engine. Returns its machine, if that has the state of the newest snapshot.
     fn into_machine(self: Box<Self>) -> Option<(S, StateNote)>;
 
@@ -281,6 +284,10 @@ impl<L: ReplicatedLog + Send, S: StateMachine> AnyEngine<S> for TypedEngine<L, S
 
     fn await_confirmation(&mut self) {
         self.engine.replica_mut().await_confirmation();
+    }
+
+    fn accept_other_results(&mut self) {
+        self.engine.replica_mut().accept_other_results();
     }
 
     fn into_machine(self: Box<Self>) -> Option<(S, StateNote)> {

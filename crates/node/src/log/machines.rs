@@ -26,6 +26,11 @@ pub trait Machines<S>: Send + Sync {
         Ok(false)
     }
 
+    /// Returns `true` if the operator lets this program give old commands other results.
+    fn accepts_other_results(&self) -> bool {
+        false
+    }
+
     /// Lets later starts need a confirmation, too.
     fn record_doubt(&self) -> io::Result<()> {
         Ok(())

@@ -1,7 +1,7 @@
 //! Functions that look at a replica after each turn of its event loop.
 
 use quorate_core::snapshot_format::EntryStamp;
-use quorate_core::{Position, ReplicatedLog, RequestError, StateMachine, Status};
+use quorate_core::{Position, ReplicatedLog, RequestError, StateDigest, StateMachine, Status};
 use quorate_journal::SnapshotStore;
 use quorate_replica::{Replica, SnapshotStream};
 
@@ -35,6 +35,10 @@ pub trait Observed<S: StateMachine> {
     fn applied_stamp(&self) -> Option<EntryStamp>;
     /// Returns the state.
     fn machine(&self) -> &S;
+    /// Returns the digest of all replies, if the machine compares them.
+    fn reply_digest(&self) -> Option<StateDigest>;
+    /// Returns `true` if a digest of the state costs little.
+    fn has_small_state(&self) -> bool;
     /// Returns a snapshot of the state, unless the state cannot be used.
     fn copy(&self) -> Option<SnapshotStream<S::Snapshot>>;
     /// Returns the applied commands that begin at `from`.
@@ -56,6 +60,14 @@ impl<L: ReplicatedLog, S: StateMachine> Observed<S> for Replica<L, S> {
 
     fn machine(&self) -> &S {
         Self::machine(self)
+    }
+
+    fn reply_digest(&self) -> Option<StateDigest> {
+        Self::reply_digest(self)
+    }
+
+    fn has_small_state(&self) -> bool {
+        Self::has_small_state(self)
     }
 
     fn copy(&self) -> Option<SnapshotStream<S::Snapshot>> {

@@ -157,6 +157,9 @@ impl<S: StateMachine> Log<S> {
         if needs_confirmation {
             found.member.engine.await_confirmation();
         }
+        if machines.accepts_other_results() {
+            found.member.engine.accept_other_results();
+        }
         Ok(found)
     }
 

@@ -182,6 +182,7 @@ impl StatusPublisher {
             let CopyStatus {
                 differs_since,
                 disputed_since,
+                other_results_at,
                 ..
             } = status.copy;
             let configuration = Arc::as_ptr(&status.configuration);
@@ -196,6 +197,9 @@ impl StatusPublisher {
             }
             if (differs_since, disputed_since) != (copy.differs_since, copy.disputed_since) {
                 comparison::note_changes(differs_since, disputed_since, copy);
+            }
+            if other_results_at != copy.other_results_at {
+                comparison::note_other_results(copy.other_results_at);
             }
             has_applied = status.applied != copy.applied;
             // The handle's own receiver never waits, and a later receiver sees the new value.

@@ -23,8 +23,6 @@ impl TypedStateMachine for Sum {
     type Command = u64;
     type Reply = ();
 
-    const COMPARED: bool = true;
-
     fn apply(&mut self, _: ApplyContext, number: u64) {
         self.0 += number;
         if number == FLIP && !FLIPPED.swap(true, Ordering::Relaxed) {

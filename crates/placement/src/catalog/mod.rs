@@ -472,6 +472,9 @@ impl TypedStateMachine for Catalog {
 
     const VERSION: u16 = 4;
     const KNOWS_CBOR: bool = false;
+    // Releases of Quorate keep the bytes of the catalog, but not its names, and no order could
+    // end a dispute over it.
+    const COMPARED: bool = false;
 
     fn apply(&mut self, at: ApplyContext, orders: Vec<Order>) -> Vec<Outcome> {
         let apply = |order| Self::apply(self, at.time, order);

@@ -158,6 +158,10 @@ fn failure_of(state: &LogState) -> Option<&'static str> {
     let copy = &state.copy;
     if copy.differs_since.is_some() {
         Some("its state differs from that of the other copies")
+    } else if copy.other_results_at.is_some() {
+        Some("its program gives old commands other results than they had")
+    } else if copy.is_held_by_dispute {
+        Some("the copies differ, and no majority agrees on one")
     } else if copy.is_unconfirmed {
         Some("it has run old commands with another build, and no copy has confirmed the result")
     } else if copy.is_unstorable || copy.unsaved == Some(Unsaved::Undecodable) {
@@ -282,7 +286,9 @@ impl Keeper {
             is_blocked: waited >= STALL,
             version: state.version,
             slows_writes_for: state.copy.slows_writes_for,
-            undecided_since: state.copy.undecided_since,
+            // The troubles of the copies tell of a dispute that holds them.
+            undecided_since: (state.copy.undecided_since)
+                .filter(|_| !state.copy.is_held_by_dispute),
             mode: state.mode,
         })
     }

@@ -97,6 +97,8 @@ impl Recovery {
             return CopyReadiness::Unready("is empty or under repair");
         } else if state.hangs() {
             return CopyReadiness::Unready("hangs in a command");
+        } else if copy.other_results_at.is_some() {
+            return CopyReadiness::Unready("gives old commands other results than they had");
         }
         let votes = members.votes(*own);
         let is_steady = !members.is_joint() && status.configured <= status.committed;

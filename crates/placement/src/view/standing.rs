@@ -110,6 +110,8 @@ impl CopyReport {
                 Pace::Stalled(Stall::Failure(_)),
                 Some(
                     told @ (Trouble::BuildUnconfirmed { .. }
+                    | Trouble::OtherResults { .. }
+                    | Trouble::CopiesDiffer { .. }
                     | Undecodable
                     | DiskFull
                     | SnapshotFailed),

@@ -61,6 +61,13 @@ pub enum Step {
         /// Build that has run them again.
         present: String,
     },
+    /// Starts the former program again, or accepts that the present one has other results.
+    GoBack {
+        /// Hosts whose copy does not serve.
+        hosts: Hosts,
+        /// Name by which the operator can accept the present program.
+        program: String,
+    },
 
     // Orders.
     /// Lets a host join.
@@ -109,6 +116,8 @@ pub enum Step {
         /// Hosts on which it runs.
         hosts: Hosts,
     },
+    /// Names the copy with which a log goes on after a dispute.
+    KeepCopy(LogId),
     /// Restores a log from the copies that are left.
     Rescue {
         /// Log that has lost its quorum.
@@ -217,6 +226,11 @@ impl Step {
             Self::ConfirmBuild { hosts, former, .. } => format!(
                 "if that lasts, start {hosts} with {former}, and stop it cleanly before the update"
             ),
+            Self::GoBack { hosts, .. } => format!(
+                "go back to the former program on {hosts}, and keep the directory. Then release \
+                 the change as a new version of the state machine"
+            ),
+            Self::KeepCopy(_) => KEEP_COPY.to_owned(),
             Self::DropUnfinished(_) => "drop the unfinished log and restore it again".to_owned(),
             Self::Promote { host, .. } => format!(
                 "promote the copy on host {host}, which may discard the writes that only the \
@@ -239,6 +253,8 @@ impl Step {
 }
 
 const RAISE_COPIES: &str = "unless that is intended, set the number of copies to 3";
+const KEEP_COPY: &str = "see that all hosts of the log run. If the copies still differ, make \
+    `apply` deterministic, and name the copy to keep";
 const SWITCH: &str =
     "switch to that version once you trust the release. Afterwards, no host can go back";
 

@@ -101,6 +101,14 @@ table! {
         by_hand: "see that {hosts} all run. If they do, make `apply` deterministic, and restart them \
                one at a time. If the states still differ, restore the log from a backup, which \
                discards the writes since that backup";
+    Self::CopiesDiffer { since } => "state_disputed",
+        "the copy on {hosts} does not serve: the copies differ since log index {since}, and no \
+         majority agrees on one",
+        steps: [Step::KeepCopy(log)];
+    Self::OtherResults { index, program } => "other_results",
+        "the copy on {hosts} does not serve: its program gives the commands up to log index \
+         {index} other results than they had",
+        steps: [Step::GoBack { hosts: hosts.clone(), program: program.clone() }];
     Self::BuildUnconfirmed { former, present } => "build_unconfirmed",
         "the copy on {hosts} does not serve: it has run commands of {former} again with {present}, \
          and no copy has confirmed the result",

@@ -38,6 +38,11 @@ impl Wording for Calls {
                 "{plain}. Or accept that old writes may have other results, with \
                  `accept_build({present:?})`"
             ),
+            Step::GoBack { program, .. } => format!(
+                "{plain}. Or accept that acknowledged writes have other results, with \
+                 `accept_build({program:?})` on all hosts"
+            ),
+            Step::KeepCopy(_) => format!("{plain}, with `Cluster::keep_copy`"),
             _ => return None,
         })
     }

@@ -28,6 +28,30 @@ pub(super) const RENEWALS_MAX: usize = 4;
 /// Pause after a failed attempt at that.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
+/// The operator's word on programs that give old commands other results.
+pub(super) struct AcceptedBuilds {
+    pub(super) names: Vec<String>,
+    /// [Release](super::ClusterConfig::release) of this program.
+    pub(super) release: Option<String>,
+}
+
+impl AcceptedBuilds {
+    /// Returns the name of this program for a kind, whose machine has this `version`. The next
+    /// release has another one, so that a setting which is left over does not switch its check off.
+    pub(super) fn name_of(&self, kind: &str, version: u16) -> String {
+        match &self.release {
+            Some(release) => format!("{kind}@{release}"),
+            None => format!("{kind}@{version}"),
+        }
+    }
+
+    /// Returns `true` if the operator accepts this program for a kind, or its `build`.
+    pub(super) fn has(&self, kind: &str, version: u16, build: Option<String>) -> bool {
+        let mut names = build.into_iter().chain([self.name_of(kind, version)]);
+        names.any(|name| self.names.contains(&name))
+    }
+}
+
 /// Builds of one copy.
 pub(super) struct Builds {
     file: PathBuf,

@@ -80,6 +80,7 @@ impl Constructors {
             log: Arc::new(LogContext { name }),
             folders: Arc::new(Folders::new(root)),
             guard: Arc::default(),
+            accepts_other_results: false,
         }
     }
 }
@@ -92,6 +93,7 @@ pub(super) struct Factory {
     folders: Arc<Folders>,
     pub(super) builds: Option<Arc<Builds>>,
     pub(super) guard: Arc<Guard>,
+    pub(super) accepts_other_results: bool,
 }
 
 /// Logs why a machine on disk could not load a snapshot, and returns the error for the copy.
@@ -177,6 +179,10 @@ impl Machines<AnyMachine> for Factory {
         self.builds
             .as_ref()
             .map_or(Ok(false), |builds| builds.on_start(replays))
+    }
+
+    fn accepts_other_results(&self) -> bool {
+        self.accepts_other_results
     }
 
     fn record_doubt(&self) -> io::Result<()> {

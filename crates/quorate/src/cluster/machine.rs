@@ -57,6 +57,14 @@ impl AnyMachine {
         Some(applied)
     }
 
+    #[cfg(feature = "simulation")]
+    fn check_reply(&self, at: ApplyContext, command: &[u8], stored: &[u8], hash: Option<u64>) {
+        if !self.factory.guard.leaves_any_out() {
+            let log = &self.factory.log.name;
+            quorate_node::runtime::simulated::check_reply(self, log, at, command, stored, hash);
+        }
+    }
+
     /// Makes a call that reads the whole state, and so may take long.
     fn slowly<T>(&self, call: impl FnOnce() -> T) -> T {
         let call = || self.factory.guard.run(Work::Save(self.last_command), call);
@@ -110,6 +118,13 @@ macro_rules! erase {
                 stored: &mut Vec<u8>,
                 is_awaited: bool,
             ) -> Option<AnyReply>;
+            fn apply_hashed(
+                &mut self,
+                at: ApplyContext,
+                command: &[u8],
+                stored: Option<&mut Vec<u8>>,
+                is_awaited: bool,
+            ) -> (Option<AnyReply>, Option<u64>);
             fn reject_above(&self, command: &[u8], common: u16) -> Option<AnyReply>;
             fn read_stored_reply(&self, stored: &[u8]) -> Option<AnyReply>;
             fn halted(&self) -> Option<&str>;
@@ -143,6 +158,17 @@ macro_rules! erase {
                 is_awaited: bool,
             ) -> Option<AnyReply> {
                 self.0.apply_in_session(at, command, stored, is_awaited).map(AnyReply::of::<S>)
+            }
+
+            fn apply_hashed(
+                &mut self,
+                at: ApplyContext,
+                command: &[u8],
+                stored: Option<&mut Vec<u8>>,
+                is_awaited: bool,
+            ) -> (Option<AnyReply>, Option<u64>) {
+                let (reply, hash) = self.0.apply_hashed(at, command, stored, is_awaited);
+                (reply.map(AnyReply::of::<S>), hash)
             }
 
             fn reject_above(&self, command: &[u8], common: u16) -> Option<AnyReply> {
@@ -243,11 +269,25 @@ macro_rules! erase {
                     inner.apply_in_session(at, command, stored, is_awaited)
                 })?;
                 #[cfg(feature = "simulation")]
-                if !self.factory.guard.leaves_any_out() {
-                    let log = &self.factory.log.name;
-                    quorate_node::runtime::simulated::check_reply(self, log, at, command, stored);
-                }
+                self.check_reply(at, command, stored, None);
                 reply
+            }
+
+            fn apply_hashed(
+                &mut self,
+                at: ApplyContext,
+                command: &[u8],
+                mut stored: Option<&mut Vec<u8>>,
+                is_awaited: bool,
+            ) -> (Option<AnyReply>, Option<u64>) {
+                let applied = self.run_command(at, command, |inner| {
+                    inner.apply_hashed(at, command, stored.as_deref_mut(), is_awaited)
+                });
+                #[cfg(feature = "simulation")]
+                if let (Some((_, hash)), Some(stored)) = (&applied, stored) {
+                    self.check_reply(at, command, stored, *hash);
+                }
+                applied.unwrap_or_default()
             }
 
             fn read_stored_reply(&self, stored: &[u8]) -> Option<AnyReply> {
@@ -300,6 +340,8 @@ erase! {
     fn version_in_use(&self) -> u16;
     fn wakeup(&self) -> Option<Timestamp>;
     fn digest_version(&self) -> Option<u16>;
+    fn compares_replies(&self) -> bool;
+    fn digest_exceeds(&self, bytes: u64) -> bool;
     fn state_as_cbor(&self) -> Option<Vec<u8>>;
     mut:
     fn release_state(&mut self) -> bool;

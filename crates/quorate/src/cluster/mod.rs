@@ -144,7 +144,10 @@ impl Cluster {
         let stops = or_stop(&host, prepare(&host).await).await?;
         let program = Typed {
             kinds: Arc::clone(&kinds),
-            accepted_builds: config.accepted_builds.into(),
+            accepted_builds: Arc::new(builds::AcceptedBuilds {
+                names: config.accepted_builds,
+                release: config.settings.release.clone(),
+            }),
             renewals: tokio::sync::Semaphore::new(builds::RENEWALS_MAX).into(),
             view_threads: Arc::default(),
             timing: config.timing,

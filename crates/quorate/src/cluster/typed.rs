@@ -22,6 +22,7 @@ use quorate_placement::{
 };
 use tokio::sync::{Semaphore, watch};
 
+use super::builds::AcceptedBuilds;
 use super::factory::{Constructors, Factory};
 use super::kind::{Kind, Kinds};
 use super::leadership::Fence;
@@ -48,7 +49,7 @@ type Opened = BoxFuture<'static, Result<OpenCopy<Receiver>, HostError>>;
 
 pub(super) struct Typed {
     pub(super) kinds: Arc<Kinds>,
-    pub(super) accepted_builds: Arc<[String]>,
+    pub(super) accepted_builds: Arc<AcceptedBuilds>,
     /// Turns of the copies that replace their snapshots for a new build.
     pub(super) renewals: Arc<Semaphore>,
     pub(super) view_threads: Arc<ViewThreads>,
@@ -195,7 +196,10 @@ impl Program for Typed {
             let constructors = constructors_of(kind, id, &opening).map_err(JournalError::Config)?;
             let guard = guard.map_err(JournalError::Config)?;
             let root = folders::of_copy(&host.dir(), &Self::name(id));
-            let factory = constructors.factory(opening.name.clone(), root, &accepted);
+            let mut factory = constructors.factory(opening.name.clone(), root, &accepted.names);
+            factory.accepts_other_results = kind.is_some_and(|kind| {
+                accepted.has(&opening.kind, kind.version, constructors.build())
+            });
             let factory = Arc::new(factory.guarded_by(guard));
             if let Some(folders) = factory.folders() {
                 host.keep_space_of(Arc::downgrade(folders));
@@ -260,6 +264,10 @@ impl Program for Typed {
         }
         if let Some(builds) = &factory.builds {
             builds.describe(&mut state.copy);
+        }
+        if state.copy.other_results_at.is_some() {
+            let version = self.kinds.0[kind].version;
+            state.copy.program = Some(self.accepted_builds.name_of(kind, version));
         }
         state.copy.slow_kind =
             (state.copy.was_slow && !factory.may_be_slow()).then(|| kind.clone());

@@ -72,6 +72,11 @@ impl Simulation {
         self.record.has_usual_sizes.set(true);
     }
 
+    /// Lets the run go on if replies or states differ, to test what the cluster does then.
+    pub fn expect_differences(&mut self) {
+        self.record.expects_differences.set(true);
+    }
+
     /// Lets the seed lower some sizes and limits, so that little data meets them. Call it before
     /// the first host starts. Commands then have at most 36 KiB.
     pub fn draw_limits(&mut self) {

@@ -6,7 +6,7 @@ use quorate_core::parts::MemberMap;
 use quorate_core::{Member, NodeId, Position, Quorum, StateDigest};
 
 /// Number of digests that are kept for each member. One that is further behind is compared once it has caught up.
-const KEPT: usize = 8;
+pub(super) const KEPT: usize = 8;
 
 /// Latest digests, oldest first.
 type Latest = VecDeque<StateDigest>;
@@ -23,6 +23,8 @@ pub(super) struct Digests {
     witnessed: MemberMap<Latest>,
     /// Members whose state a majority has overruled.
     overruled: BTreeSet<NodeId>,
+    /// Log index at which another member differs from this one, until a majority agrees again.
+    pub(super) contested: Option<Position>,
 }
 
 impl Digests {
@@ -56,13 +58,14 @@ impl Digests {
         add(&mut self.agreed, digest)
     }
 
-    /// Looks for a newer digest on which a quorum agrees. `own` is the id of this member.
+    /// Looks for a newer digest on which a quorum agrees. `own` is the id of this member, unless
+    /// its digests do not count.
     ///
     /// Copies do not count, unless all `members` agree that are not overruled: then there is no other
     /// opinion to wait for. That includes learners, because one of them may have the last right state.
     pub(super) fn count(
         &mut self,
-        own: NodeId,
+        own: Option<NodeId>,
         is_copy: bool,
         quorum: &Quorum,
         members: &[Member],
@@ -74,14 +77,14 @@ impl Digests {
         let all = self.others.values().flatten().chain(&self.own);
         let is_agreed = |digest: &StateDigest| {
             let has = |id, others: &MemberMap<Latest>| {
-                let latest = if id == own {
+                let latest = if Some(id) == own {
                     Some(&self.own)
                 } else {
                     others.get(&id)
                 };
                 latest.is_some_and(|latest| latest.contains(digest))
             };
-            quorum.reached(|id| has(id, &self.witnessed) && !(id == own && is_copy))
+            quorum.reached(|id| has(id, &self.witnessed) && !(Some(id) == own && is_copy))
                 || quorum.reached(|id| has(id, &self.others))
                     && members.iter().all(|Member { id, .. }| {
                         has(*id, &self.others) || self.overruled.contains(id)
@@ -161,6 +164,25 @@ impl Digests {
         self.own.iter().find(contradicted).map(|own| own.at)
     }
 
+    /// Renews [`Self::contested`]. It outlasts the digests that have shown it, which a new leader
+    /// has to collect again.
+    pub(super) fn follow_contest(&mut self) {
+        let open = self.contested.filter(|at| self.is_open(*at));
+        self.contested = open.or_else(|| self.contradicted());
+    }
+
+    /// Returns `true` if this member has a digest at the same log index, but of another version.
+    fn is_apart_from(&self, other: &StateDigest) -> bool {
+        let own = self.own_at(other.at);
+        own.is_some_and(|own| own.version != other.version)
+    }
+
+    /// Returns `true` if that holds for the last digest of some member.
+    pub(super) fn has_member_apart(&self) -> bool {
+        let mut last = self.others.values().filter_map(VecDeque::back);
+        last.any(|last| self.is_apart_from(last))
+    }
+
     /// Returns `true` if no majority has agreed on the state at this log index or a later one.
     pub(super) fn is_open(&self, at: Position) -> bool {
         self.agreed.back().is_none_or(|agreed| agreed.at < at)
@@ -204,6 +226,8 @@ fn add(latest: &mut Latest, digest: StateDigest) -> bool {
     if latest.back() == Some(&digest) || latest.contains(&digest) {
         return false;
     }
+    // A member that has rebuilt its state takes back what it has said before.
+    latest.retain(|known| !known.contradicts(&digest));
     if latest.len() == KEPT {
         latest.pop_front();
     }
@@ -234,7 +258,7 @@ mod tests {
     fn count_with(digests: &mut Digests, learners: &[NodeId]) -> Option<StateDigest> {
         let configuration = quorate_core::Configuration::founding(&MEMBERS, learners);
         let quorum = configuration.quorum().expect("three voters");
-        digests.count(NodeId(1), false, &quorum, configuration.members());
+        digests.count(Some(NodeId(1)), false, &quorum, configuration.members());
         digests.agreed()
     }
 

@@ -28,6 +28,12 @@ pub(super) struct Condition {
     lost: bool,
     /// `true` if another build has computed the state, until a member confirms it.
     unconfirmed: bool,
+    /// `true` if the state has replayed commands whose results are not checked yet.
+    unchecked: bool,
+    /// Log index up to which the replay has given the commands other results than they had.
+    contradicted: Option<Position>,
+    /// `true` if members that compare their replies differ without a majority.
+    disputed: bool,
 }
 
 /// The point at which the member has to end.
@@ -132,6 +138,28 @@ impl Condition {
         self.unconfirmed = false;
     }
 
+    /// Records whether the state has replayed commands whose results are not checked yet.
+    pub(super) const fn on_unchecked(&mut self, is_unchecked: bool) {
+        self.unchecked = is_unchecked;
+    }
+
+    /// Records that the commands up to `position` have got other results than before the start.
+    pub(super) const fn on_contradiction(&mut self, position: Position) {
+        self.contradicted = Some(position);
+        self.unchecked = false;
+    }
+
+    /// Records that the majority or the operator accepts the present results.
+    pub(super) const fn on_vindicated(&mut self) {
+        self.contradicted = None;
+        self.unchecked = false;
+    }
+
+    /// Records whether the members differ without a majority.
+    pub(super) const fn on_disputed(&mut self, is_disputed: bool) {
+        self.disputed = is_disputed;
+    }
+
     /// Records that the state equals the majority's.
     pub(super) const fn on_match(&mut self) {
         self.differs = None;
@@ -159,18 +187,23 @@ impl Condition {
         self.panicked.is_none() && !self.rebuilding
     }
 
-    /// Returns `true` if clients and other members may see the state.
-    ///
-    /// After a panic, [`Self::failed_command`] restricts the reads of clients further.
+    /// Returns `true` if other members may see the state.
     pub(super) const fn may_read(&self) -> bool {
-        !self.is_loading() && !self.is_wrong() && !self.unconfirmed
+        !self.is_loading() && !self.is_wrong() && !self.is_in_doubt()
+    }
+
+    /// Returns `true` if clients may see it, too.
+    ///
+    /// After a panic, [`Self::failed_command`] restricts their reads further.
+    pub(super) const fn may_serve(&self) -> bool {
+        self.may_read() && !self.unchecked && !self.disputed
     }
 
     /// Fails if the state cannot give the right reply to a new command.
     pub(super) const fn may_propose(&self, retry_after: Duration) -> Result<(), RequestError> {
         if self.panicked.is_some() {
             Err(RequestError::Stopped)
-        } else if self.is_wrong() || self.unconfirmed {
+        } else if self.is_wrong() || self.is_in_doubt() || self.disputed {
             Err(RequestError::Overloaded { retry_after })
         } else {
             Ok(())
@@ -179,7 +212,7 @@ impl Condition {
 
     /// Returns `true` if a snapshot of the state may be taken. It is `urgent` if the log is full.
     pub(super) const fn may_snapshot(&self, urgent: bool) -> bool {
-        if self.unconfirmed {
+        if self.is_in_doubt() {
             // The former build must still find the commands.
             return false;
         }
@@ -211,6 +244,24 @@ impl Condition {
 
     pub(super) const fn is_unconfirmed(&self) -> bool {
         self.unconfirmed
+    }
+
+    /// Returns `true` if old commands may have got other results than their clients have seen.
+    const fn is_in_doubt(&self) -> bool {
+        self.unconfirmed || self.contradicted.is_some()
+    }
+
+    pub(super) const fn contradicted_at(&self) -> Option<Position> {
+        self.contradicted
+    }
+
+    pub(super) const fn is_disputed(&self) -> bool {
+        self.disputed
+    }
+
+    /// Returns `true` if the machine has exactly the applied entries, and goes on from there.
+    pub(super) const fn is_whole(&self) -> bool {
+        !self.is_loading() && !self.is_halted() && !self.rebuilding && self.panicked.is_none()
     }
 
     pub(super) const fn is_saving(&self) -> bool {

@@ -18,6 +18,7 @@ const COMMITTED: Position = Position(20);
 
 /// Events from a healthy state on, and what is allowed after them.
 ///
+/// `share` is a read by other members only.
 /// `urgent` is a snapshot for a full log. `retry` and `stopped` are the errors of a new command.
 /// `rebuild..N` applies the log again up to index N. `ends` and `differs` are reasons to exit.
 #[rustfmt::skip]
@@ -48,6 +49,11 @@ const TABLE: &[(&str, &str)] = &[
     ("mismatch rebuild panic",               "apply compare stopped rebuild..7"),
     ("mismatch rebuild panic rebuilt",       "apply urgent compare stopped"),
     ("mismatch rebuild panic rebuilt match", "apply read snapshot urgent compare stopped"),
+    ("unchecked",                            "apply queue share snapshot urgent compare propose"),
+    ("unchecked contradiction",              "apply queue compare retry"),
+    ("contradiction install replaced",       "apply queue compare retry"),
+    ("unchecked contradiction vindicated",   "apply queue read snapshot urgent compare propose"),
+    ("dispute",                              "apply queue share snapshot urgent compare retry"),
 ];
 
 fn after(events: &str) -> Condition {
@@ -64,6 +70,10 @@ fn after(events: &str) -> Condition {
             "mismatch" => condition.on_mismatch(AT),
             "rebuild" => condition.on_rebuild(),
             "rebuilt" => condition.on_rebuilt(),
+            "unchecked" => condition.on_unchecked(true),
+            "contradiction" => condition.on_contradiction(AT),
+            "vindicated" => condition.on_vindicated(),
+            "dispute" => condition.on_disputed(true),
             "match" => condition.on_match(),
             "lost" => condition.on_lost(AT, event.into()),
             _ => panic!("no event is called {event}"),
@@ -85,7 +95,8 @@ fn answers(condition: &Condition) -> String {
     let all = [
         (condition.may_apply(), "apply"),
         (condition.may_queue(), "queue"),
-        (condition.may_read(), "read"),
+        (condition.may_serve(), "read"),
+        (condition.may_read() && !condition.may_serve(), "share"),
         (condition.may_snapshot(false), "snapshot"),
         (condition.may_snapshot(true), "urgent"),
         (condition.may_compare(), "compare"),

@@ -70,7 +70,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// It cannot while a snapshot replaces it, if it differs from that of the other members, or if it may contain lost entries and the level excludes those.
     fn readable(&self, level: ReadLevel) -> Option<Position> {
         let sound = level == ReadLevel::Local || (self.log.is_sound() && !self.is_retired());
-        (sound && self.condition.may_read()).then_some(self.state.applied)
+        (sound && self.condition.may_serve()).then_some(self.state.applied)
     }
 
     /// Returns the log index up to which waiting reads can be answered. `None` while the state cannot be read.

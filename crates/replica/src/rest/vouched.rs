@@ -458,6 +458,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             && !self.condition.is_wrong()
             && self.log.is_sound()
             && !self.is_unconfirmed()
+            && self.condition.contradicted_at().is_none()
             && !self.is_catching_up()
             && !self.is_between_generations()
             && self.failed_command().is_none()

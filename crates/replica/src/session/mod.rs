@@ -57,7 +57,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         else {
             return None;
         };
-        if !self.condition.may_read() || !self.log.is_sound() {
+        if !self.condition.may_serve() || !self.log.is_sound() {
             return None;
         }
         let sessions = &self.state.bookkeeping.sessions;
@@ -125,8 +125,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                     Admission::Fresh => {
                         let stored = &mut self.reply_buffer;
                         stored.clear();
-                        let machine = &mut self.state.machine;
-                        let reply = machine.apply_in_session(at, command, stored, is_awaited);
+                        let reply = self.state.apply(at, command, Some(stored), is_awaited);
+                        let sessions = &mut self.state.bookkeeping.sessions;
                         sessions.keep(session, sequence, at.position, stored[..].into());
                         if stored.capacity() > REPLY_BUFFER_BYTES_MAX {
                             *stored = Vec::new();

@@ -7,6 +7,7 @@ use quorate_core::parts::mix;
 use quorate_core::{Configuration, Generation, NodeId, Position, StateMachine, Timestamp, fields};
 use serde::{Deserialize, Serialize};
 
+use crate::comparison::replies::ReplyHash;
 use crate::feed::Skipped;
 use crate::session::table::Sessions;
 use crate::write::origins::Origins;
@@ -42,6 +43,9 @@ pub(crate) struct Bookkeeping {
     /// Commands that the feed leaves out. Stored as fields.
     #[serde(skip)]
     pub(crate) skipped: Skipped,
+    /// `None` unless the machine compares replies. Stored as fields, and not part of the digest.
+    #[serde(skip)]
+    pub(crate) replies: Option<ReplyHash>,
     /// Client sessions. They have their own frames, because there may be many.
     #[serde(skip)]
     pub(crate) sessions: Sessions,
@@ -59,13 +63,21 @@ const GENERATION: u8 = fields::REQUIRED + 3;
 impl Bookkeeping {
     /// Returns a fingerprint of this and the state machine.
     pub(crate) fn digest<S: StateMachine>(&self, machine: &S) -> u64 {
+        self.digest_with(machine.digest(), machine.compares_replies())
+    }
+
+    /// Does the same for a machine with this digest.
+    pub(crate) fn digest_with(&self, machine: u64, compares_replies: bool) -> u64 {
+        // Equal replies can be stored as different bytes, for example if they hold a `HashMap`.
+        let sessions = if compares_replies {
+            0
+        } else {
+            self.sessions.digest()
+        };
         // Its index identifies a configuration.
         let configured = self.configured.as_ref().map_or(0, |(at, _)| at.get());
-        let machine = mix(machine.digest(), self.origins.digest());
-        mix(
-            mix(mix(machine, self.sessions.digest()), self.time.0),
-            configured,
-        )
+        let machine = mix(machine, self.origins.digest());
+        mix(mix(mix(machine, sessions), self.time.0), configured)
     }
 
     pub(super) fn encode(&self) -> Bytes {
@@ -91,6 +103,9 @@ impl Bookkeeping {
             generation.append_to(&mut bytes, GENERATION);
         }
         self.skipped.append_to(&mut bytes);
+        if let Some(replies) = &self.replies {
+            replies.append_to(&mut bytes);
+        }
         bytes.into()
     }
 
@@ -114,6 +129,7 @@ impl Bookkeeping {
         })?;
         this.version = version.map(|version| (at, version));
         this.skipped = Skipped::read(rest)?;
+        this.replies = ReplyHash::read(rest);
         Some(this)
     }
 }

@@ -157,7 +157,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 break;
             };
             bytes += weight;
-            self.apply_run(&run, out);
+            self.apply_checked(&run, out);
             self.read_entries();
         }
         false
@@ -186,6 +186,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.snapshots.on_loaded(configured, lacks_state, sizes);
         self.snapshots.on_rebuilding();
         self.note_author(snapshot);
+        if self.check_notes() {
+            self.fail_requests(out);
+        }
         // The snapshot includes some of this member's own commands, but not their replies.
         let ReplicaConfig { id, life, .. } = self.config;
         let origins = &self.state.bookkeeping.origins;

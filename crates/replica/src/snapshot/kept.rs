@@ -39,6 +39,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if !self.condition.may_extend() || self.comparison.is_undecided() {
             return false;
         }
+        if self.comparison.notes.are_pending() {
+            return false;
+        }
         self.condition.on_save_due();
         self.snapshots.request_last(self.state.applied);
         let newest = self.snapshots.newest();

@@ -36,6 +36,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     pub(crate) fn take_snapshot(&mut self, out: &mut Effects<L, S>) {
         let (applied, configured) = (self.state.applied, self.state.configured());
         let may_take = self.condition.may_snapshot(self.snapshots.is_hastened());
+        // The former program has to find the commands whose results are not checked yet. But a full
+        // log may lack the room for the entry that commits the rest of them.
+        let is_stuck = self.is_log_nearly_full() && self.backlog.runs.is_empty();
+        let may_take = may_take && (!self.comparison.notes.are_pending() || is_stuck);
         // The newest snapshot may be the last one on which a majority has agreed.
         let waits = self.comparison.is_undecided() && !self.snapshots.is_wanted(applied);
         // After a failed snapshot, a disk counts as full until another one is stored.

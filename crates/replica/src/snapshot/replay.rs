@@ -7,8 +7,8 @@ use quorate_core::snapshot_format::Runs;
 use quorate_core::{
     ApplyContext, Batch, BatchKind, ByteBudget, Committed, Configuration, Epoch, Generation,
     Halted, Input, Instant, Life, MalformedSnapshot, Message, NodeId, Outbox, PersistedState,
-    Position, Record, ReplicatedLog, RestoreError, RoleKind, SnapshotMeta, StateMachine, Status,
-    VisitBatches, decode,
+    Position, Record, ReplayNotes, ReplicatedLog, RestoreError, RoleKind, SnapshotMeta,
+    StateMachine, Status, VisitBatches, decode,
 };
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +16,9 @@ use super::bookkeeping::Bookkeeping;
 use super::image::{Frames, Restored};
 use crate::write::origins::Admission;
 use crate::{Effects, Replica, ReplicaConfig};
+
+const OTHER_RESULTS: &str = "this program gives the commands up to there other results than they \
+    had: use the program that wrote the log";
 
 impl<S: StateMachine> Restored<S> {
     /// Adds a snapshot that [holds only entries](crate::SnapshotStream::follows) behind the one that this state comes from.
@@ -63,9 +66,19 @@ impl<S: StateMachine> Restored<S> {
     /// [`Halted`] if the machine cannot apply an entry, or one is missing.
     pub fn replay(
         self,
-        mut entries: impl Iterator<Item = Committed>,
+        entries: impl Iterator<Item = Committed>,
     ) -> Result<((Position, Epoch), Self), Halted> {
-        self.replay_any(&mut entries)
+        self.replay_checked(entries, None)
+    }
+
+    /// Does the same, and fails if the commands get other results than the `notes` tell.
+    #[doc(hidden)]
+    pub fn replay_checked(
+        self,
+        mut entries: impl Iterator<Item = Committed>,
+        notes: Option<ReplayNotes>,
+    ) -> Result<((Position, Epoch), Self), Halted> {
+        self.replay_any(&mut entries, notes)
     }
 
     /// Does the same, and returns a state to which further entries can be applied.
@@ -85,6 +98,7 @@ impl<S: StateMachine> Restored<S> {
     fn replay_any(
         self,
         entries: &mut dyn Iterator<Item = Committed>,
+        notes: Option<ReplayNotes>,
     ) -> Result<((Position, Epoch), Self), Halted> {
         let config = ReplicaConfig {
             snapshot_every_bytes: u64::MAX,
@@ -93,7 +107,11 @@ impl<S: StateMachine> Restored<S> {
         let mut replica = Replica::new(config, NoLog(Configuration::founding(&[], &[])), self);
         let mut effects = Effects::<NoLog, S>::new();
         let mut entries = entries.peekable();
+        replica.expect_results(notes);
         loop {
+            if let Some(at) = replica.condition.contradicted_at() {
+                return Err(Halted::at(at, OTHER_RESULTS.into()));
+            }
             replica.replay_batches(&mut entries, &mut effects);
             if let Some(halted) = replica.halted() {
                 return Err(halted);
@@ -129,6 +147,10 @@ impl<S: StateMachine> Replica<NoLog, S> {
         entries: &mut Peekable<impl Iterator<Item = Committed>>,
         effects: &mut Effects<NoLog, S>,
     ) {
+        if self.state.bookkeeping.replies.is_some() {
+            // The hash needs each reply.
+            return;
+        }
         while !self.condition.is_halted() && !self.state.bookkeeping.is_sealed {
             let mut batches = PlainBatches {
                 bookkeeping: &mut self.state.bookkeeping,

@@ -167,7 +167,7 @@ impl Snapshots {
     }
 
     /// Returns `true` if the newest snapshot continues others, and the lengths of all of them.
-    pub(super) const fn parts(&self) -> (bool, SnapshotSizes) {
+    pub(crate) const fn parts(&self) -> (bool, SnapshotSizes) {
         (self.lacks_state, self.recent.sizes)
     }
 

@@ -71,8 +71,6 @@ impl TypedStateMachine for Shop {
     type Command = u64;
     type Reply = ();
 
-    const COMPARED: bool = true;
-
     fn apply(&mut self, _: ApplyContext, number: u64) {
         let place = root().file_name().unwrap().display().to_string();
         let taken_in = if self.orders.len() < 2 {

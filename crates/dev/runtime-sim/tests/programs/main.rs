@@ -22,6 +22,7 @@ mod managed;
 mod members;
 mod process;
 mod queue;
+mod results;
 mod stopped_logs;
 
 use quorate::simulation::Outcome as Result;

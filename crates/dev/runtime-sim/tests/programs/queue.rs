@@ -32,7 +32,6 @@ impl TypedStateMachine for Queue {
 
     const VERSION: u16 = 2;
     const ENCODING: Encoding = Encoding::Cbor;
-    const COMPARED: bool = true;
 
     fn apply(&mut self, at: ApplyContext, command: Command) -> Option<u64> {
         let (job, lease) = match command {

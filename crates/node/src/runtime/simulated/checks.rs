@@ -1,6 +1,7 @@
 //! Checks of the state machines in every simulation.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use quorate_core::{ApplyContext, Position, StateMachine, Timestamp};
 use quorate_engine::CopyStatus;
@@ -12,8 +13,14 @@ const ADVICE: &str = "`apply` may depend only on the state, the command and its 
     the order of a `HashMap` or `HashSet`, a clock or chance. A snapshot has to hold each field of the state. \
     A release that changes `apply` needs a new version";
 
-/// The first reply to each command, with the host that gave it.
-pub(super) type Replies = BTreeMap<Command, (u64, Vec<u8>)>;
+/// The first reply to each command.
+pub(super) type Replies = BTreeMap<Command, FirstReply>;
+
+pub(super) struct FirstReply {
+    host: u64,
+    stored: Vec<u8>,
+    hash: Option<u64>,
+}
 
 /// A log that loses writes uses their indexes again, so the index alone names no command.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -26,15 +33,22 @@ pub(super) struct Command {
     version: u16,
 }
 
-/// Checks that a command has the same `stored` reply wherever and whenever it is applied.
+/// Returns the present process, unless the run tests how a cluster copes with such faults.
+fn checked_process() -> Option<Rc<Process>> {
+    Process::current().filter(|process| !process.record.expects_differences.get())
+}
+
+/// Checks that a command has the same `stored` reply wherever and whenever it is applied. Equal
+/// hashes will do, because the bytes of a `HashMap` differ.
 pub fn check_reply(
     machine: &impl StateMachine,
     log: &str,
     at: ApplyContext,
     command: &[u8],
     stored: &[u8],
+    hash: Option<u64>,
 ) {
-    let Some(process) = Process::current().filter(|_| machine.halted().is_none()) else {
+    let Some(process) = checked_process().filter(|_| machine.halted().is_none()) else {
         return;
     };
     let key = Command {
@@ -45,12 +59,15 @@ pub fn check_reply(
         version: machine.command_version(),
     };
     let mut replies = process.record.replies.borrow_mut();
-    let (host, first) = replies
-        .entry(key)
-        .or_insert_with(|| (process.id, stored.to_vec()));
-    if first == stored {
+    let first = replies.entry(key).or_insert_with(|| FirstReply {
+        host: process.id,
+        stored: stored.to_vec(),
+        hash,
+    });
+    if first.stored == stored || hash.is_some() && first.hash == hash {
         return;
     }
+    let host = first.host;
     let show = |bytes| match machine.read_stored_reply(bytes) {
         Some(reply) => format!("{reply:?}"),
         None => "a reply that cannot be decoded".to_owned(),
@@ -59,13 +76,13 @@ pub fn check_reply(
         "replies {} to the command at index {} of log {log:?}, to which host-{host} has replied {}. {ADVICE}",
         show(stored),
         at.position,
-        show(first)
+        show(&first.stored)
     ));
 }
 
 /// Checks that a copy has no fault that a real cluster would only report, or repair.
 pub fn check_copy(log: &str, copy: &CopyStatus) {
-    let Some(process) = Process::current() else {
+    let Some(process) = checked_process() else {
         return;
     };
     if copy.differences > 0 || copy.differs_since.or(copy.undecided_since).is_some() {
@@ -73,6 +90,11 @@ pub fn check_copy(log: &str, copy: &CopyStatus) {
         let field = field.map_or_default(|field| format!(": {field}"));
         process.fail(&format!(
             "has another state of log {log:?} than the other hosts{field}. {ADVICE}"
+        ));
+    } else if let Some(index) = copy.other_results_at {
+        process.fail(&format!(
+            "gives the commands of log {log:?} up to index {index} other results than before its \
+             start. {ADVICE}"
         ));
     } else if copy.is_unstorable {
         process.fail(&format!(

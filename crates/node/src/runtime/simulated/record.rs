@@ -48,6 +48,8 @@ pub struct Record {
     pub has_usual_sizes: Cell<bool>,
     /// Reason for each repair so far.
     pub repairs: RefCell<Vec<String>>,
+    /// `true` if replies and states that differ do not fail the run.
+    pub expects_differences: Cell<bool>,
     pub(super) replies: RefCell<Replies>,
     pub(super) states: RefCell<States>,
     /// Draws the knobs. `None` if all have their usual values.

@@ -197,7 +197,7 @@ impl Saving<'_> {
             let (copy, notes) = hosts.best_copy(id, &factory)?;
             let head = Head {
                 form: Form::Replica(copy.last.1),
-                digest: Digest::of(copy.state.machine()),
+                digest: Digest::of(copy.state.machine(), None, true),
             };
             let last = Point::new(copy.position, copy.written);
             let mut report = LogReport::new(&factory.log.name, last);

@@ -14,7 +14,10 @@
 //!    the log or the replacement. From then on, the log acknowledges no further write.
 //! 3. Only then are the `remains` of all copies read. Their `tail`s together have each committed entry.
 //! 4. This host builds the state from them without the command, and founds the replacement with it.
+//!
+//! A `dispute` between the copies ends in the same way, from the state of the copy that is named.
 
+mod dispute;
 mod guard;
 mod notes;
 mod probe;

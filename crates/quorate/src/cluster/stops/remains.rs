@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use quorate_core::snapshot_format::{EntryPage, EntryStamp};
 use quorate_core::{
-    Committed, NodeId, Position, RequestError, SnapshotMeta, decode_command, encode_command,
+    Committed, Epoch, NodeId, Position, ReplayNotes, RequestError, SnapshotMeta, decode_command,
+    encode_command,
 };
 use quorate_node::embedded::files::{BackupFile, invalid};
 use quorate_node::embedded::pieces::chunks_of;
@@ -32,6 +34,7 @@ use crate::remote::messages::{Call, Target};
 
 /// Kind in the head of the file that holds a downloaded snapshot.
 const SNAPSHOT: &str = "snapshot of a stopped copy";
+const OLDER_HOST: &str = "does not know this call: update Quorate there";
 /// Time in which a host has to read the files of a copy. Its disk may hang.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -58,8 +61,18 @@ pub(super) struct Copies<'a> {
 
 /// A snapshot and the entries behind it, with all that was committed.
 pub(super) struct Remains {
-    snapshot: Option<(SnapshotMeta, Temporary)>,
+    base: Option<Base>,
     entries: Vec<Committed>,
+    /// Results that the commands have had on the copy of the snapshot.
+    notes: Option<ReplayNotes>,
+}
+
+/// State that the entries continue.
+pub(super) struct Base {
+    meta: SnapshotMeta,
+    file: Temporary,
+    /// `true` if it comes from the memory of a copy, so that `meta` has only its log index.
+    is_live: bool,
 }
 
 /// File that is deleted with this value.
@@ -126,8 +139,7 @@ impl<'a> Copies<'a> {
         let asked = self.hosts.iter().map(|(host, way)| async move {
             let answer = timeout_at(until, self.ask(*host, way, ask)).await;
             let (reply, _) = answer.map_err(|_| unanswered(*host))??;
-            let reach =
-                reply.map_err(|why| ClusterError::Refused(format!("host {host}: {why}")))?;
+            let reach = reply.map_err(|why| refused_by(*host, &why))?;
             Ok::<_, ClusterError>((*host, reach))
         });
         let mut all = Reaches::default();
@@ -159,7 +171,7 @@ impl<'a> Copies<'a> {
             match answer.map(|(_, reply)| decode_command(&reply)) {
                 Ok(Some(reply)) => return Ok((reply, request.export)),
                 Ok(None) | Err(RequestError::UNDECODABLE) => {
-                    let why = format!("host {host} does not know this call: update Quorate there");
+                    let why = format!("host {host} {OLDER_HOST}");
                     return Err(ClusterError::Refused(why));
                 }
                 Err(_) if Instant::now() < until => sleep(RETRY_AFTER).await,
@@ -194,8 +206,62 @@ impl<'a> Copies<'a> {
         tail.map(Ok).ok_or_else(|| unanswered(host))
     }
 
-    /// Reads the entries of all copies, and the snapshot that the chosen ones continue.
-    pub(super) async fn read(&self) -> Result<Remains, ClusterError> {
+    /// Returns the last notes of a copy. A host with an older release has none.
+    async fn notes(&self, place: usize) -> Result<Option<ReplayNotes>, ClusterError> {
+        let host = self.hosts[place].0;
+        let mut download = match self.download(place, Ask::Notes).await {
+            Err(ClusterError::Refused(why)) if why.ends_with(OLDER_HOST) => return Ok(None),
+            download => download?.map_err(|why| refused_by(host, &why))?,
+        };
+        let mut pieces = Vec::new();
+        while let Some(piece) = download.next().await.map_err(|_| unanswered(host))? {
+            pieces.push(piece);
+        }
+        let record = chunks_of(pieces.into_iter(), true).next();
+        Ok(ReplayNotes::in_record(
+            &record.ok_or_else(|| unanswered(host))?,
+        ))
+    }
+
+    /// Downloads the state that the copy on `host` has in its memory.
+    pub(super) async fn state_of(&self, host: NodeId) -> Result<Base, ClusterError> {
+        let place = self.hosts.iter().position(|(known, _)| *known == host);
+        let place = place.ok_or_else(|| refused_by(host, "it has no copy of this log"))?;
+        let file = self.store(place, Ask::State, Position::ZERO).await?;
+        let path = file.0.clone();
+        let read = move || {
+            BackupFile::read_chunks(&path, SNAPSHOT, |chunks| {
+                let first = chunks.next().and_then(|chunk| chunk.first_chunk().copied());
+                chunks.for_each(drop);
+                first
+                    .map(u64::from_le_bytes)
+                    .ok_or_else(|| invalid("it has ended early"))
+            })
+        };
+        let read = spawn_blocking(read)
+            .await
+            .map_err(|_| ClusterError::Stopped)?;
+        let (_, position) = read.map_err(|source| ClusterError::Backup {
+            path: file.0.clone(),
+            source,
+        })?;
+        let meta = SnapshotMeta {
+            position: Position(position),
+            epoch: Epoch::default(),
+            bytes: 0,
+            checksum: 0,
+        };
+        let is_live = true;
+        Ok(Base {
+            meta,
+            file,
+            is_live,
+        })
+    }
+
+    /// Reads the entries of all copies, and the snapshot that the chosen ones continue. A `state`
+    /// takes the place of that snapshot.
+    pub(super) async fn read(&self, state: Option<Base>) -> Result<Remains, ClusterError> {
         let mut places = Vec::new();
         let mut tails = Vec::new();
         let mut whole = 0;
@@ -223,14 +289,35 @@ impl<'a> Copies<'a> {
                  writes could be lost: start the others, or rescue the log"
             )));
         };
-        let snapshot = match tails[chosen].head.snapshot {
-            Some(meta) => Some((meta, self.snapshot(places[chosen], meta).await?)),
+        let snapshot = tails[chosen].head.snapshot;
+        if let Some(state) = state {
+            return Remains::behind(state, snapshot, entries);
+        }
+        let base = match snapshot {
+            Some(meta) => Some(Base {
+                meta,
+                file: self
+                    .store(places[chosen], Ask::Snapshot(meta), meta.position)
+                    .await?,
+                is_live: false,
+            }),
             None => None,
         };
-        Ok(Remains { snapshot, entries })
+        let notes = self.notes(places[chosen]).await?;
+        Ok(Remains {
+            base,
+            entries,
+            notes,
+        })
     }
 
-    async fn snapshot(&self, place: usize, meta: SnapshotMeta) -> Result<Temporary, ClusterError> {
+    /// Downloads an export to a file.
+    async fn store(
+        &self,
+        place: usize,
+        ask: Ask,
+        position: Position,
+    ) -> Result<Temporary, ClusterError> {
         let host = self.hosts[place].0;
         let dir = self.cluster.0.host.dir().join(RESTORING);
         let file = Temporary(dir.join(format!("{:016x}.download", random())));
@@ -238,12 +325,11 @@ impl<'a> Copies<'a> {
         let created = spawn_blocking(move || files::create_directory(&dir)).await;
         let created = created.map_err(|_| ClusterError::Stopped)?;
         created.map_err(|source| ClusterError::Backup { path, source })?;
-        let download = self.download(place, Ask::Snapshot(meta)).await?;
-        let download =
-            download.map_err(|why| ClusterError::Refused(format!("host {host}: {why}")))?;
+        let download = self.download(place, ask).await?;
+        let download = download.map_err(|why| refused_by(host, &why))?;
         let head = BackupFile {
             kind: SNAPSHOT.to_owned(),
-            position: meta.position,
+            position,
             has_lengths: false,
             log: None,
         };
@@ -256,6 +342,10 @@ impl<'a> Copies<'a> {
     }
 }
 
+fn refused_by(host: NodeId, why: &str) -> ClusterError {
+    ClusterError::Refused(format!("host {host}: {why}"))
+}
+
 fn unanswered(host: NodeId) -> ClusterError {
     ClusterError::Refused(format!(
         "host {host} has not answered for its copy: check its links and its disk, or stop and \
@@ -264,20 +354,49 @@ fn unanswered(host: NodeId) -> ClusterError {
 }
 
 impl Remains {
+    /// Returns the `state` of a copy with those of the `entries` that it lacks. They follow `snapshot`.
+    fn behind(
+        state: Base,
+        snapshot: Option<SnapshotMeta>,
+        entries: Vec<Committed>,
+    ) -> Result<Self, ClusterError> {
+        let applied = state.meta.position;
+        if snapshot.is_some_and(|snapshot| snapshot.position > applied) {
+            let why = "that copy is too far behind the others: let it catch up, and call again";
+            return Err(ClusterError::Refused(why.to_owned()));
+        }
+        let page = EntryPage {
+            before: EntryStamp::default(),
+            runs: entries,
+        };
+        Ok(Self {
+            base: Some(state),
+            entries: page.starting_at(applied.next()).runs,
+            notes: None,
+        })
+    }
+
     /// Returns the state after all entries, and the last index in it. Blocks.
     pub(super) fn build(
         self,
         factory: &Factory,
     ) -> Result<(Position, Restored<AnyMachine>), String> {
-        let base = match &self.snapshot {
-            Some((meta, file)) => BackupFile::read_chunks(&file.0, SNAPSHOT, |chunks| {
+        let base = match &self.base {
+            Some(Base {
+                meta,
+                file,
+                is_live,
+            }) => BackupFile::read_chunks(&file.0, SNAPSHOT, |chunks| {
                 let mut bytes = 0;
+                let skipped = if *is_live { size_of::<u64>() } else { 0 };
+                let first = chunks.next().map(|first| first.slice(skipped..));
+                let chunks = first.into_iter().chain(chunks);
                 let mut chunks = chunks.inspect(|chunk| bytes += chunk.len() as u64);
                 let state =
                     Restored::read_with(*meta, &mut chunks, &|chunks| factory.restore(chunks));
                 // A machine cannot tell whether its last chunks are missing.
                 state.map_err(|why| invalid(why.0)).and_then(|state| {
-                    let is_complete = bytes == meta.bytes;
+                    let is_complete = *is_live || bytes == meta.bytes;
                     is_complete
                         .then_some(state)
                         .ok_or_else(|| invalid("it has ended early"))
@@ -287,7 +406,7 @@ impl Remains {
             None => factory.empty().map(Restored::empty),
         };
         let base = base.map_err(|error| format!("its snapshot cannot be loaded: {error}"))?;
-        let replayed = base.replay(self.entries.into_iter());
+        let replayed = base.replay_checked(self.entries.into_iter(), self.notes);
         let ((position, _), state) = replayed.map_err(|halted| halted.to_string())?;
         Ok((position, state))
     }

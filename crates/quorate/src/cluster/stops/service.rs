@@ -5,14 +5,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    NodeId, Protocol, RequestError, SnapshotMeta, SnapshotSource, decode_command, encode_command,
+    Batch, NodeId, Protocol, ReplayNotes, RequestError, SnapshotMeta, SnapshotSource, Timestamp,
+    decode_command, encode_command, encode_record,
 };
 use quorate_journal::{SnapshotStore, inspect_remains};
 use quorate_node::embedded::Program;
 use quorate_node::log::retries::NO_ANSWER;
 use quorate_node::offline::entries::read_entries;
 use quorate_node::runtime::any_disk::AnyDisk;
-use quorate_node::{HistoryId, Host};
+use quorate_node::runtime::tasks::spawn_blocking_future;
+use quorate_node::{Backup, HistoryId, Host};
 use quorate_placement::{Catalog, CopyId, Log, LogId};
 use quorate_switch::{SwitchableConfig, SwitchableLog};
 use serde::{Deserialize, Serialize};
@@ -21,7 +23,7 @@ use tokio::time::timeout;
 use super::probe::{Probe, Wanted};
 use super::tail::{Head, Tail};
 use super::{Reach, Stops};
-use crate::cluster::machine::{AnyMachine, Chunks};
+use crate::cluster::machine::{AnyMachine, AnySnapshot, Chunks};
 use crate::cluster::typed::Typed;
 use crate::cluster::view::RETRY_AFTER;
 use crate::remote::export::Exports;
@@ -42,6 +44,10 @@ pub(super) enum Ask {
     Tail,
     /// Begins an export of one of its snapshots, with those that it continues.
     Snapshot(SnapshotMeta),
+    /// Begins an export of the last notes in its journal, which tell the results of its commands.
+    Notes,
+    /// Begins an export of the state in its memory, behind the log index of that as eight bytes.
+    State,
 }
 
 /// Body of a [`Call::Stopped`].
@@ -117,6 +123,8 @@ impl StoppedCopies {
                 self.export(request.export, false, self.snapshot(copy, meta))
                     .await?
             }
+            Ask::Notes => self.export(request.export, true, self.notes(copy)).await?,
+            Ask::State => self.export(request.export, false, self.state(copy)).await?,
         };
         Ok(done.map(|()| self.stops.of_copy(copy)))
     }
@@ -175,6 +183,30 @@ impl StoppedCopies {
         Ok(Box::new(Tail { head, runs }.into_stream()))
     }
 
+    async fn notes(&self, copy: CopyId) -> Result<Box<dyn SnapshotSource>, String> {
+        let name = Typed::name(copy);
+        let read = self.host.read_files(&name, |_, records| {
+            let mut last_first = records.iter().rev();
+            Ok(last_first.find_map(|(_, record)| ReplayNotes::in_record(record)))
+        });
+        let notes = read.await.map_err(|error| error.to_string())?;
+        let record = encode_record(&Batch::noop(Timestamp::ZERO), notes);
+        Ok(Box::new(Some(record.to_bytes())))
+    }
+
+    async fn state(&self, copy: CopyId) -> Result<Box<dyn SnapshotSource>, String> {
+        let node = self.host.get::<AnyMachine>(&Typed::name(copy));
+        let node = node.ok_or("its copy does not run")?;
+        // The call encodes the whole state.
+        let backup = spawn_blocking_future(node.backup()).await;
+        let backup = backup.map_err(|error| error.to_string())?;
+        let backup = backup.map_err(|error| format!("it cannot copy its state: {error}"))?;
+        let position = Some(Bytes::copy_from_slice(
+            &backup.position().get().to_le_bytes(),
+        ));
+        Ok(Box::new(LiveState { position, backup }))
+    }
+
     async fn snapshot(
         &self,
         copy: CopyId,
@@ -190,6 +222,19 @@ impl StoppedCopies {
             meta,
             offset: 0,
         }))
+    }
+}
+
+/// The export of [`Ask::State`].
+struct LiveState {
+    position: Option<Bytes>,
+    backup: Backup<AnySnapshot>,
+}
+
+impl SnapshotSource for LiveState {
+    fn next_chunk(&mut self, bytes_max: usize) -> Option<Bytes> {
+        let position = self.position.take();
+        position.or_else(|| self.backup.next_chunk(bytes_max))
     }
 }
 
@@ -230,12 +275,14 @@ mod tests {
             bytes: 8,
             checksum: 9,
         };
-        let asks: [(Ask, &[u8]); 5] = [
+        let asks: [(Ask, &[u8]); 7] = [
             (Ask::Stops, b"\0"),
             (Ask::Retry, b"\x01"),
             (Ask::Fence(LogId::new(6)), b"\x02\x06"),
             (Ask::Tail, b"\x03"),
             (Ask::Snapshot(meta), b"\x04\x07\0\0\x08\x09"),
+            (Ask::Notes, b"\x05"),
+            (Ask::State, b"\x06"),
         ];
         for (ask, golden) in asks {
             let target = Target {

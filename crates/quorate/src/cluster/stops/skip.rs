@@ -63,6 +63,8 @@ pub(in crate::cluster) struct Decision {
     running: Vec<(NodeId, Position)>,
     /// Index up to which some copy had applied all commands.
     applied: Position,
+    /// Host whose state the log goes on with, in place of a stored one.
+    right_copy: Option<NodeId>,
 }
 
 impl Cluster {
@@ -121,7 +123,7 @@ impl Cluster {
     }
 
     /// Returns the copies of a log that is down, if all their hosts can be asked.
-    async fn stopped_copies(
+    pub(super) async fn stopped_copies(
         &self,
         name: &str,
         health: &Health,
@@ -167,7 +169,7 @@ impl Cluster {
                 .into_iter()
                 .map(|(_, stop)| (stop.position, stop.reason))
                 .collect();
-            let remains = copies.read().await?;
+            let remains = copies.read(None).await?;
             let found = spawn_blocking(move || {
                 let (_, state) = remains.build(&Probe::factory(wanted))?;
                 Ok(state.machine().downcast::<Probe>().found.clone())
@@ -179,11 +181,12 @@ impl Cluster {
                 kept: Vec::new(),
                 running,
                 applied,
+                right_copy: None,
             })
         })
     }
 
-    fn carry_out(&self, name: String, decision: Decision) -> Pending<'_, ()> {
+    pub(super) fn carry_out(&self, name: String, decision: Decision) -> Pending<'_, ()> {
         Box::pin(async move {
             let health = self.health().await;
             let copies = self.stopped_copies(&name, &health).await?;
@@ -218,6 +221,11 @@ impl Cluster {
         let built = async move {
             let copies = self.stopped_copies(name, &self.health().await).await?;
             decision.check_log(name, Some(copies.id.log))?;
+            // A fence ends the copy, and its state with it.
+            let right_state = match decision.right_copy {
+                Some(host) => Some(copies.state_of(host).await?),
+                None => None,
+            };
             decision.check_still_stopped(&copies.ask_all(Ask::Fence(replacement)).await?)?;
             // Until the fences stood, a move could give a copy to a host that has none.
             let later = self.stopped_copies(name, &self.health().await).await?;
@@ -227,7 +235,7 @@ impl Cluster {
                 );
                 return Err(ClusterError::Refused(why));
             }
-            let remains = copies.read().await?;
+            let remains = copies.read(right_state).await?;
             self.build(&copies, remains, decision).await
         };
         Box::pin(async move {
@@ -323,6 +331,18 @@ impl Drop for FencedOnDrop {
 }
 
 impl Decision {
+    /// Returns the decision to go on with the state on `host`, and with all commands.
+    pub(super) const fn keeping(log: LogId, host: NodeId) -> Self {
+        Self {
+            log,
+            commands: Vec::new(),
+            kept: Vec::new(),
+            running: Vec::new(),
+            applied: Position::ZERO,
+            right_copy: Some(host),
+        }
+    }
+
     /// Fails unless the log that has its name now is the one whose commands were shown.
     pub(in crate::cluster) fn check_log(
         &self,

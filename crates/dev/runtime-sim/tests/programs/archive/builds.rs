@@ -24,6 +24,8 @@ impl<const BUILD: u64> TypedStateMachine for Counter<BUILD> {
     type Command = ();
     type Reply = ();
 
+    const COMPARED: bool = false;
+
     fn apply(&mut self, _: ApplyContext, (): ()) {
         self.0 += BUILD;
     }

@@ -192,8 +192,6 @@ impl TypedStateMachine for Changed {
     type Command = (u64, String);
     type Reply = Item;
 
-    const COMPARED: bool = true;
-
     fn apply(&mut self, at: ApplyContext, (id, text): Self::Command) -> Item {
         // The simulation would notice another reply.
         Item {

@@ -64,6 +64,9 @@ pub(super) const OF_ONE_COPY: &[Fact] = &[
         copy.build = Some("b".into());
         copy.is_unconfirmed = true;
     }),
+    ("other_results", "stalled", |copy| {
+        copy.other_results_at = Some(LAST);
+    }),
     ("catching_up", "returning", |copy| copy.is_returning = true),
     ("catching_up", "catching up", |copy| fetch(copy, 1)),
     ("cannot_catch_up", "cannot catch up", |copy| fetch(copy, 2)),

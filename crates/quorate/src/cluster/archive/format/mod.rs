@@ -13,6 +13,7 @@
 pub(super) mod base;
 pub(super) mod chain;
 pub(super) mod conflict;
+mod digest;
 pub(super) mod inventory;
 pub(super) mod name;
 pub(super) mod pack;
@@ -22,31 +23,13 @@ pub(super) mod store;
 mod tests;
 pub(super) mod uplink;
 
-use quorate_core::StateMachine;
 use quorate_node::runtime::knob::Knob;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-use crate::cluster::machine::AnyMachine;
+pub(super) use self::digest::{Digest, Verdict};
 
 /// Size of a piece, and of a part of a base, from which on the next one begins.
 pub(super) const OBJECT_BYTES: Knob = Knob::new("object of an archive", 8 << 20, 256);
-
-/// Checksum of a state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Digest {
-    pub(super) version: u16,
-    pub(super) value: u64,
-}
-
-impl Digest {
-    /// Returns `None` if the copies of this machine are not compared.
-    pub(super) fn of(machine: &AnyMachine) -> Option<Self> {
-        Some(Self {
-            version: machine.digest_version()?,
-            value: machine.digest(),
-        })
-    }
-}
 
 fn encode(value: &impl Serialize) -> Vec<u8> {
     postcard::to_vec(value).expect("numbers, texts and lists can be encoded")

@@ -22,7 +22,7 @@ use super::history::History;
 use crate::archive::batch::Batch;
 use crate::archive::format::base::{Form, Head};
 use crate::archive::format::name::Object;
-use crate::archive::format::{Digest, OBJECT_BYTES};
+use crate::archive::format::{Digest, OBJECT_BYTES, Verdict};
 use crate::archive::{ArchiveError, Moment, Point, Result};
 use crate::cluster::machine::{AnyMachine, Chunks};
 use crate::cluster::restore;
@@ -120,12 +120,13 @@ impl Replay<'_> {
         let Some(stored) = stored.filter(|_| !self.batch.archive.accepts_other_results) else {
             return Ok((state, false));
         };
-        let (own, state) = spawn_blocking(move || (Digest::of(state.machine()), state)).await?;
-        match own.filter(|own| own.version == stored.version) {
-            Some(own) if own != stored => Err(ArchiveError::State(format!(
+        let compare = move || (stored.compare(state.machine(), state.reply_digest()), state);
+        let (verdict, state) = spawn_blocking(compare).await?;
+        match verdict {
+            Verdict::Differs => Err(ArchiveError::State(format!(
                 "this program builds another state than the log had at {at}: {WAY_OUT}"
             ))),
-            own => Ok((state, own.is_some())),
+            verdict => Ok((state, verdict == Verdict::Equal)),
         }
     }
 

@@ -108,7 +108,8 @@ impl Look {
 
     fn of(replica: Replica<'_>) -> Option<Self> {
         let mut look = Self::new(replica.applied(), replica.applied_stamp()?);
-        look.digest = Digest::of(replica.machine());
+        let replies = replica.reply_digest();
+        look.digest = Digest::of(replica.machine(), replies, replica.has_small_state());
         look.version = replica.machine().version_in_use();
         Some(look)
     }
