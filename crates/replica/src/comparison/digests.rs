@@ -171,16 +171,15 @@ impl Digests {
         self.contested = open.or_else(|| self.contradicted());
     }
 
-    /// Returns `true` if this member has a digest at the same log index, but of another version.
-    fn is_apart_from(&self, other: &StateDigest) -> bool {
-        let own = self.own_at(other.at);
-        own.is_some_and(|own| own.version != other.version)
-    }
-
-    /// Returns `true` if that holds for the last digest of some member.
-    pub(super) fn has_member_apart(&self) -> bool {
+    /// Returns `true` if a member's last digest is for `first` or later, and has another version
+    /// than this member's at the same log index.
+    pub(super) fn has_member_apart(&self, first: Position) -> bool {
+        let is_apart = |other: &StateDigest| {
+            let own = self.own_at(other.at).filter(|own| own.at >= first);
+            own.is_some_and(|own| own.version != other.version)
+        };
         let mut last = self.others.values().filter_map(VecDeque::back);
-        last.any(|last| self.is_apart_from(last))
+        last.any(is_apart)
     }
 
     /// Returns `true` if no majority has agreed on the state at this log index or a later one.

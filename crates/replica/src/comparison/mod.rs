@@ -83,6 +83,8 @@ pub(super) struct Comparison {
     failed: Subject,
     /// `true` if this member leads, and the replies of another one cannot be compared with its own.
     is_apart: bool,
+    /// Log index at which the hashes of the replies have last begun again.
+    restarted: Position,
     /// Time from which it may let the hashes of the replies begin again.
     next_restart: Instant,
     /// Last log index when it began to lead.
@@ -295,7 +297,7 @@ impl Comparison {
         let digests = &self.digests;
         self.disputed = digests.disputed().filter(|_| own.is_some());
         self.contradicted = own.is_some() && (digests.has_dissenter() || digests.has_unconfirmed());
-        self.is_apart |= own.is_some() && self.replies.has_member_apart();
+        self.is_apart |= own.is_some() && self.replies.has_member_apart(self.restarted);
     }
 
     /// Compares this member's digests with those of the others.

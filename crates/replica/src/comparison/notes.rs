@@ -93,14 +93,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if self.state.bookkeeping.replies.is_none() {
             return;
         }
-        let applied = self.state.applied;
         let (has_replayed, _) = self.snapshots.parts();
         let notes = &mut self.comparison.notes;
         notes.written = found;
         notes.state = found.and_then(|found| found.state);
         notes.expected_replies = found.map(|found| found.replies);
-        // A state that was only loaded has nothing to prove, and a digest of it may take long.
-        notes.expected_state = notes.state.filter(|note| note.at > applied || has_replayed);
+        notes.expected_state = notes.state;
         self.condition.on_unchecked(has_replayed);
         self.check_notes();
     }

@@ -121,6 +121,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         };
         *replies = ReplyHash::beginning_behind(at);
         self.comparison.is_apart = false;
+        self.comparison.restarted = at;
         if self.comparison.notes.are_kept() {
             // Later notes do not cover the commands before it, so no start may replay those.
             self.snapshots.order(at);

@@ -92,7 +92,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         };
         self.comparison.due |= self.comparison.replies.take(replies.digest());
         let step = self.comparison.schedule.step_to(replies.weight());
-        if self.is_far_behind(next) {
+        // A log that was quiet has this digest already.
+        let last = self.comparison.digests.own();
+        if last.is_some_and(|last| last.at == self.state.applied) || self.is_far_behind(next) {
             return;
         }
         let schedule = &mut self.comparison.schedule;

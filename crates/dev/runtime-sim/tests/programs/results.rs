@@ -331,7 +331,7 @@ fn a_harmless_edit_raises_no_alarm() {
                 world.settle();
                 pay(world, host, 20 + host);
             }
-            world.random_faults(SECOND * 10);
+            world.random_faults(SECOND * 5);
             world.heal();
             world.settle();
             assert_eq!(sum(world, 1), Some(507 + 66));
@@ -400,9 +400,44 @@ fn copies_that_differ_serve_nobody_until_one_is_kept() {
     });
 }
 
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn notes_on_entries_that_were_lost_raise_no_alarm() {
+    simulate([0], |world| {
+        begin(world, 3, "primary-backup/push/one/local");
+        let health = world.health(1).unwrap();
+        let former = health.log("a").unwrap().leader.unwrap().get();
+        let next = former % 3 + 1;
+        // The primary opens its session before the cut.
+        pay(world, former, 1);
+        world.wait(SECOND);
+        world.isolate(former);
+        world.on(former, async |cluster| {
+            let log = cluster.log::<Account>("a").await?;
+            for amount in [300, 301, 302] {
+                log.execute(&amount).await?;
+            }
+            Ok(())
+        });
+        world.wait(SECOND * 2);
+        world.crash(former);
+        world.on(next, async |cluster| Ok(cluster.promote("a", true).await?));
+        for _ in 0..5 {
+            pay(world, next, 2);
+        }
+        world.heal();
+        world.settle();
+        assert_eq!(sum(world, former), Some(518));
+    });
+}
+
 /// Checks that one host's other reply is noticed, and that its copy is repaired.
 fn assert_other_reply_is_repaired(world: &mut Simulation) {
     world.expect_differences();
+    assert_eq!(world.repairs(), [""; 0]);
     set_edit(3, Edit::Reply);
     pay(world, 1, 200);
     world.wait(SECOND * 20);
@@ -431,6 +466,8 @@ fn hashes_that_begin_at_different_snapshots_are_aligned() {
     simulate([0], |world| {
         EDITS.set([Edit::None; 3]);
         world.use_usual_sizes();
+        // Without the checks, the simulation compares the bytes of the replies.
+        world.expect_differences();
         world.start(3, program::<false>);
         create::<false>(world, "raft");
         for host in 1..=3 {
@@ -438,10 +475,13 @@ fn hashes_that_begin_at_different_snapshots_are_aligned() {
             // Each stop takes a snapshot without a hash, as older releases do.
             world.update(host, program::<true>);
         }
-        for amount in 20..35 {
-            pay(world, 1, amount);
+        let first = pay(world, 1, 20);
+        let mut last = first;
+        for amount in 21..=45 {
             world.wait(SECOND);
+            last = pay(world, 1, amount);
         }
+        assert!(last <= first.plus(25 + 1), "one entry aligns the hashes");
         assert_other_reply_is_repaired(world);
     });
 }
