@@ -1,6 +1,6 @@
 # A cluster that manages itself. Pod quorate-N is host N + 1. The first start waits until the first three run.
 # After a lost volume, a pod gets its data back from the others.
-# Once the cluster exists, add --join-only, so that pods which lose their volumes found no second one.
+# Once all pods run, found the cluster: kubectl exec quorate-0 -- quorate-kv init 127.0.0.1:17001
 #
 # To grow, raise `replicas`: the data spreads over all pods, with three copies of each key. That
 # needs clients of Redis Cluster, such as `redis-cli -c`, which reach each pod by its name.

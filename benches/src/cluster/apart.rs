@@ -31,7 +31,7 @@ impl Apart {
     pub fn start<L>(dir: &TempDir, sync_here_max: Duration) -> Self
     where
         L: Contender + Send + 'static,
-        L::Config: Send + 'static,
+        L::Config: Clone + Send + Sync + 'static,
     {
         let client = current_thread();
         let configs = VOTERS.map(|id| {
@@ -87,7 +87,7 @@ impl Apart {
 async fn start<L>(config: NodeConfig) -> Result<Node<Tally>, RecvError>
 where
     L: Contender + Send + 'static,
-    L::Config: Send + 'static,
+    L::Config: Clone + Send + Sync + 'static,
 {
     let ((tell, started), log) = (oneshot::channel(), L::config(config.id, &VOTERS));
     thread::spawn(move || {

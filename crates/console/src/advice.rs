@@ -23,6 +23,8 @@ impl Wording for Advice {
                 "if host {host} belongs to this cluster, admit it as the status of each member \
                  shows. Otherwise stop it"
             ),
+            Step::Init => format!("{plain} with `init`"),
+            Step::RestoreAll => format!("{plain}. To begin without them, run `init --new`"),
             Step::Verify => {
                 format!("{plain}. Verify the archive to see the moments that are left")
             }
@@ -133,6 +135,8 @@ impl Lines<'_> {
             Step::SkipFailing { log, .. } | Step::SkipHanging { log, .. } => {
                 self.line(&format!("skip {}", self.name(*log)?))
             }
+            Step::Init => once(self.line("init"), "you know that the cluster is new"),
+            Step::RestoreAll => once(self.line("restore --all"), "you know that no old host runs"),
             Step::Verify => self.line("verify"),
             Step::Restore { log, .. } => self.line(&format!("restore {}", self.name(*log)?)),
             Step::Rescue { log, loss } => {

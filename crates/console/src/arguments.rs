@@ -62,6 +62,21 @@ impl Global {
         self.dir.clone().unwrap_or_else(default_dir)
     }
 
+    /// Returns the directory for `run`. The default follows the name of the program's file, so it has
+    /// to exist: a file with another name must not begin an empty host.
+    pub(crate) fn dir_of_host(&self) -> Result<PathBuf> {
+        let dir = self.dir();
+        if self.dir.is_none() && !dir.is_dir() {
+            let why = format!(
+                "there is no directory {}: name that of this host with --dir, or create it for a \
+                 new host",
+                dir.display()
+            );
+            return Err(Failure::new(SETTINGS, why));
+        }
+        Ok(dir)
+    }
+
     pub(crate) fn socket_dir(&self) -> PathBuf {
         self.socket_dir.clone().unwrap_or_else(|| self.dir())
     }
@@ -149,6 +164,12 @@ pub(crate) enum Command {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Order {
+    /// Founds a new cluster, once all seeds run on empty directories. Run it once, on one of them
+    Init {
+        /// Begins without any logs, although the archive has those of a cluster
+        #[arg(long)]
+        new: bool,
+    },
     /// Moves all copies off a host, which stays in the cluster
     Drain {
         host: u64,

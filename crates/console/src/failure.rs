@@ -19,13 +19,15 @@ pub(crate) const VERSION: u8 = 76;
 pub(crate) const SETTINGS: u8 = 78;
 
 /// Names from the messages of the library, and what they are called on the command line.
-const GLOSSARY: [(&str, &str); 18] = [
+const GLOSSARY: &[(&str, &str)] = &[
     ("`Archive::accept_other_results`", "--accept-other-results"),
     ("`Archive::keep`", "--archive-keep"),
     ("`Archive::of_cluster`", "--cluster ID"),
     ("`Archive::state`", "show --at"),
     ("`Archive::upload_every`", "--archive-every"),
     ("`Archive::verify`", "verify"),
+    ("`Cluster::init_new`", "init --new"),
+    ("`Cluster::restore_all`", "restore --all"),
     ("`Cluster::skip_command`", "skip LOG"),
     ("`ClusterConfig::address`", "--address"),
     ("`ClusterConfig::archive`", "run --archive"),

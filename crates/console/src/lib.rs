@@ -44,6 +44,7 @@ mod link;
 mod machines;
 mod moments;
 mod output;
+mod paths;
 mod run;
 mod settings;
 mod socket;

@@ -99,7 +99,7 @@ fn begin_log_output(filter: &str) -> Result {
 }
 
 async fn start(console: &Console, settings: &Settings, global: &Global) -> Result<Cluster> {
-    let dir = global.dir();
+    let dir = global.dir_of_host()?;
     let config = settings.config(console, &dir)?;
     let mut page = None;
     if let Some(address) = &settings.page {

@@ -12,7 +12,7 @@ use toml::{Table, Value};
 
 use crate::arguments::Words;
 use crate::failure::{Failure, SETTINGS};
-use crate::{Console, Result, store};
+use crate::{Console, Result, paths, store};
 
 const PREFIX: &str = "QUORATE_";
 /// The keys of the file that other commands than `run` use.
@@ -45,9 +45,6 @@ pub(crate) struct Settings {
     /// Lets empty hosts with the same name join. It is no secret
     #[arg(long, env = "QUORATE_CLUSTER_NAME", value_name = "NAME")]
     cluster_name: Option<String>,
-    /// Never founds a cluster, even on an empty directory
-    #[arg(long, env = "QUORATE_JOIN_ONLY")]
-    join_only: bool,
     /// Joins on an empty directory although this id was removed
     #[arg(long, env = "QUORATE_REUSE_ID")]
     reuse_id: bool,
@@ -135,11 +132,6 @@ impl Settings {
         );
         config = set(
             config,
-            self.join_only.then_some(true),
-            ClusterConfig::join_only,
-        );
-        config = set(
-            config,
             self.reuse_id.then_some(true),
             ClusterConfig::reuse_id,
         );
@@ -195,7 +187,8 @@ pub(crate) fn complete(
     let in_file = |why: &dyn std::fmt::Display| invalid(format_args!("{}: {why}", path.display()));
     let text = std::fs::read_to_string(path).map_err(|error| in_file(&error))?;
     let table = text.trim_start_matches('\u{feff}').parse::<Table>();
-    let table = table.map_err(|error| in_file(&error))?;
+    let mut table = table.map_err(|error| in_file(&error))?;
+    paths::anchor(&mut table, path, command, matches).map_err(|why| in_file(&why))?;
     for (key, value) in table
         .iter()
         .filter(|(key, _)| is_run || SHARED.contains(&key.as_str()))

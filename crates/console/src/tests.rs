@@ -385,6 +385,23 @@ async fn the_socket_is_its_owners_alone_whatever_was_there_before() {
 }
 
 #[test]
+fn a_host_begins_in_the_default_directory_only_if_that_exists() {
+    let run = ["run", "--id=1", "--seeds=1=a:1"];
+    let failure = resolve(&run)
+        .unwrap()
+        .line
+        .global
+        .dir_of_host()
+        .unwrap_err();
+    assert!(
+        failure.code == 78 && failure.why.contains("--dir"),
+        "{failure:?}"
+    );
+    let named = resolve(&[&run[..], &["--dir=new"]].concat()).unwrap();
+    assert_eq!(named.line.global.dir_of_host(), Ok("new".into()));
+}
+
+#[test]
 fn a_flag_overrides_the_file_and_a_mistyped_key_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("host.toml");
@@ -393,18 +410,18 @@ fn a_flag_overrides_the_file_and_a_mistyped_key_is_named() {
         resolve(&[words, &["--config", file.to_str().unwrap()]].concat())
     };
     let text =
-        "\u{feff}id = 1\r\nseeds = ['1=a:1']\r\ndir = 'there'\r\njoin-only = true\r\narchive = 'x'";
+        "\u{feff}id = 1\r\nseeds = ['1=a:1']\r\ndir = 'there'\r\nreuse-id = true\r\narchive = 'x'";
     let call = with(text, &["run", "--id", "2"]).unwrap();
     assert!(matches!(&call.line.command, Command::Run(settings) if settings.id == 2));
     let call = with(text, &["status"]).unwrap();
-    assert_eq!(call.line.global.dir(), PathBuf::from("there"));
-    assert_eq!(call.archive.as_deref(), Some("x"));
+    assert_eq!(call.line.global.dir(), dir.path().join("there"));
+    assert_eq!(call.archive.map(PathBuf::from), Some(dir.path().join("x")));
     assert_eq!(call.words.texts(), ["status", "--"]);
 
     for (text, part) in [
         ("zome = 'a'", "\"zome\" is no setting"),
         ("yes = true", "\"yes\" is no setting"),
-        ("join-only = 'no'", "join-only has to be true or false"),
+        ("reuse-id = 'no'", "reuse-id has to be true or false"),
         ("id = 1", "--seeds"),
         ("id = 'one'\nseeds = '1=a:1'", "--id"),
     ] {

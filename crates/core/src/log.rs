@@ -66,6 +66,9 @@ pub trait ReplicatedLog: Sized {
     /// `true` if members elect their leader, which may then transfer leadership automatically. `false` if an operator
     /// appoints it, and leadership moves only by an order.
     const ELECTS: bool;
+    /// `true` if the log obeys [`Self::participate`]. A member of any other log is never repaired,
+    /// because it would vote without its data. Default: `false`.
+    const CAN_BE_REPAIRED: bool = false;
 
     /// Replaces the byte limits in `config` by the log's share of `budget`. Drivers call this, so that a member has one
     /// budget.
@@ -295,7 +298,8 @@ pub trait ReplicatedLog: Sized {
         let _ = (now, from, info);
     }
 
-    /// Sets the participation of this member, which is full at first.
+    /// Sets the participation of this member, which is full at first. A log that implements this
+    /// says so with [`Self::CAN_BE_REPAIRED`].
     fn participate(&mut self, now: Instant, participation: Participation) {
         let _ = (now, participation);
     }

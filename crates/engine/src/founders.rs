@@ -86,7 +86,8 @@ pub(crate) fn warn_of_minority(settings: &Settings, given: &Founders, voters: &[
 
 fn lets_minority_found(settings: &Settings, given: &Founders, voters: &[NodeId]) -> bool {
     // Seeds listen for their cluster first, and need not be its voters.
-    let founds_at_once = settings.may_create && !settings.joins && !settings.has_seeds;
+    let founds_at_once =
+        settings.may_create && !settings.joins && !settings.has_seeds && !settings.awaits_init;
     if !given.voters.contains(&settings.id) || !founds_at_once {
         return false;
     }

@@ -36,17 +36,17 @@ pub struct Settings {
     /// their cluster whoever has founded it, and listens for one before it founds. A member with a
     /// history goes on with its recorded founders. Default: `false`.
     pub has_seeds: bool,
-    /// `false` if an empty member founds nothing, even with all founders. A restored directory is
-    /// not empty. Default: `true`.
-    pub may_found: bool,
+    /// `true` if an empty member founds only by an order. A restored directory is not empty, and a
+    /// member in memory needs no order. Default: `false`.
+    pub awaits_init: bool,
     /// Quiet time after which the log [rests](quorate_replica::Replica::rest_after). Default: never.
     pub rests_after: Option<Duration>,
     /// `true` if the log is in a catalog that was not inherited from a former format. Sessions then
     /// get random ids although some members were never heard, and it is up to the catalog to begin
     /// a lost log in memory again. Default: `false`.
     pub has_catalog: bool,
-    /// `false` if a sole founder founds at once although it `repairs`.
-    pub(crate) listens: bool,
+    /// `false` if a sole founder founds at once although it `repairs`. Default: `true`.
+    pub listens: bool,
 }
 
 impl Settings {
@@ -65,11 +65,16 @@ impl Settings {
             learns_cluster: false,
             joins: false,
             has_seeds: false,
-            may_found: true,
+            awaits_init: false,
             rests_after: None,
             has_catalog: false,
             listens: true,
         }
+    }
+
+    /// Returns `true` if an empty member has no vote until it has founded or joined a history.
+    pub(crate) const fn holds_empty_member(&self) -> bool {
+        self.repairs || self.awaits_init
     }
 
     pub(crate) fn is_persistent(&self) -> bool {

@@ -170,6 +170,10 @@ impl<D: Disk> Store<D> {
         now: Instant,
     ) -> Result<Recovered<D, L, S>, RecoveryError> {
         let id = self.settings.id;
+        let is_wary = self.settings.holds_empty_member() || !self.settings.may_create;
+        if !L::CAN_BE_REPAIRED {
+            self.forbid_repair()?;
+        }
         let configured = L::member_id(&mut log, id);
         if let Some(generation) = state.restored.generation() {
             L::set_generation(&mut log, generation);
@@ -205,6 +209,7 @@ impl<D: Disk> Store<D> {
             at: now,
             founders,
             is_used,
+            is_wary,
             elects: replica.log().elects(),
             largest_quorum: replica.log().largest_quorum(),
         };
@@ -226,6 +231,18 @@ impl<D: Disk> Store<D> {
             snapshots: state.snapshots,
             admission,
         })
+    }
+
+    /// Keeps a member from returning without its data, if its protocol would let it vote at once.
+    fn forbid_repair(&mut self) -> Result<(), JournalError> {
+        self.settings.repairs = false;
+        let files = self.files.as_ref();
+        if files.is_some_and(|files| files.run.is_repaired()) {
+            let why = "this member has lost data, and its protocol cannot repair it: replace it by \
+                       a member with a new id";
+            return Err(JournalError::Config(why.to_owned()));
+        }
+        Ok(())
     }
 
     /// Switches on the rules that a replica has on a host with these settings.

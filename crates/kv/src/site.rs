@@ -106,6 +106,10 @@ impl Site for ServerSite {
 
     fn ready(&self) -> Asked<'_, ()> {
         Box::pin(async {
+            if let Some(why) = self.first.history().waits_for {
+                let why = quorate_kv::config::with_flags(&why);
+                return Err(format!("this member is empty or under repair: {why}"));
+            }
             self.probes.ready().await?;
             self.server.applies()
         })

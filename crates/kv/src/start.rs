@@ -29,10 +29,8 @@ pub(crate) async fn start(
     cluster: &ClusterOptions,
 ) -> Result<(Host, Node<KvStore>), End> {
     let mut config = HostConfig::from(settings.node.clone())
-        .repair(options.repair.unwrap_or(false))
         .learns_cluster(options.cluster.is_none())
-        .has_seeds(cluster.manages)
-        .join_only(cluster.only_joins);
+        .has_seeds(cluster.manages);
     if settings.server.allow_faults {
         config = config.delay_syncs(disk.clone());
     }

@@ -31,7 +31,7 @@ impl Member {
     ) -> Self
     where
         L: ReplicatedLog + Send + 'static,
-        L::Config: Send + 'static,
+        L::Config: Clone + Send + Sync + 'static,
     {
         // With a shorter request timeout, the leader would take a member on a busy machine for one
         // that lags, and refuse its commands.
@@ -94,7 +94,7 @@ impl Member {
 async fn cluster<L>(protocol: &str, configure: Configure<L::Config>) -> Vec<Member>
 where
     L: ReplicatedLog + Send + 'static,
-    L::Config: Send + 'static,
+    L::Config: Clone + Send + Sync + 'static,
 {
     let voters = [1, 2, 3].map(NodeId);
     let mut members = Vec::new();

@@ -14,8 +14,9 @@ use crate::runtime::any_disk::AnyDisk;
 pub struct NodeBuilder(HostConfig);
 
 impl NodeBuilder {
-    /// Prepares the start that [`Node::start`] does.
-    pub const fn new(config: NodeConfig) -> Self {
+    /// Prepares a start without repair, whatever `config` says.
+    pub const fn new(mut config: NodeConfig) -> Self {
+        config.repairs = false;
         Self(HostConfig::of(config))
     }
 
@@ -28,7 +29,7 @@ impl NodeBuilder {
     /// Start the member again if it ends and [`Node::needs_restart`] returns `true`, and call
     /// [`repair`](crate::repair) first if the reason [is repairable](crate::StopReason::is_repairable).
     pub const fn repairs(mut self, repairs: bool) -> Self {
-        self.0.repairs = repairs;
+        self.0.node.repairs = repairs;
         self
     }
 
@@ -107,10 +108,12 @@ impl NodeBuilder {
 impl<S: StateMachine> Node<S> {
     /// Starts the member that `config` describes, with the log `L`.
     ///
-    /// A [`Host`] also repairs its logs, and lets them share a directory and a port.
+    /// A [`Host`] lets several logs share a directory and a port. Off loopback, a new log waits
+    /// for [`Node::init`].
     ///
     /// This opens or creates the directory, recovers the state, and connects to the other members. `empty` creates the
-    /// state before the first command, or opens the [one on disk](quorate_core::DiskState).
+    /// state before the first command, or opens the [one on disk](quorate_core::DiskState). It is
+    /// called again if the member is [repaired](NodeConfig::repairs).
     ///
     /// Must be called within a tokio runtime of either flavour, with time and I/O enabled. Recovery runs on its
     /// blocking threads.
@@ -123,16 +126,16 @@ impl<S: StateMachine> Node<S> {
     pub async fn start<L>(
         config: NodeConfig,
         log: L::Config,
-        empty: impl FnOnce() -> S + Send + 'static,
+        empty: impl Fn() -> S + Send + Sync + 'static,
     ) -> Result<Self, StartError>
     where
-        L: ReplicatedLog + Send + 'static,
-        L::Config: Send + 'static,
+        L: ReplicatedLog<Config: Clone + Send + Sync> + Send + 'static,
     {
-        Self::start_with::<L>(config, move |_| log, empty).await
+        let log = LogConfig::alone::<L>(log, empty, config.repairs);
+        Host::start_alone(config.into(), log).await
     }
 
-    /// Starts a member as [`Node::start`] does, for a log whose config depends on the start number.
+    /// Starts a member as [`Node::start`] does without repair, for a log whose config depends on the start number.
     ///
     /// `log` is called with that number once the journal is open.
     ///
@@ -153,7 +156,7 @@ impl<S: StateMachine> Node<S> {
         NodeBuilder::new(config).start::<L, S>(log, empty).await
     }
 
-    /// Starts a member as [`Node::start`] does, on any [`Disk`]. Tests use it to inject disk faults.
+    /// Starts a member as [`Node::start`] does without repair, on any [`Disk`]. Tests use it to inject disk faults.
     ///
     /// Messages name `config.data_dir`, which is not used otherwise.
     ///

@@ -8,7 +8,7 @@ use quorate_core::{BudgetError, ClusterId, Life, NodeId};
 use quorate_engine::{RuntimeLimits, Settings};
 use quorate_journal::{Durability, JournalConfig, JournalError};
 use quorate_replica::ReplicaConfig;
-use quorate_transport::{Network, Timing};
+use quorate_transport::{Network, Timing, is_loopback};
 
 /// Settings of a [`Node`](crate::Node), apart from those of its log.
 ///
@@ -37,6 +37,17 @@ pub struct NodeConfig {
     ///
     /// If `false`, a member that lost its disk refuses to start. Otherwise it could vote twice in the same term.
     pub may_create: bool,
+    /// Lets a member whose data is lost, damaged or outdated get it back from the others, if its
+    /// protocol [allows that](quorate_core::ReplicatedLog::CAN_BE_REPAIRED). Default: `true`.
+    ///
+    /// If `false`, such a member ends. On loopback, a majority of empty founders then founds the log.
+    pub repairs: bool,
+    /// Address on which the program listens for clients, if it does.
+    #[doc(hidden)]
+    pub client_listen: String,
+    /// `false` if a sole founder on loopback need not listen for other members before it founds.
+    #[doc(hidden)]
+    pub listens: bool,
     /// Settings of the journal, including its durability.
     pub journal: JournalConfig,
     /// Settings of the replica. `id` and `life` are set at the start. `budget` limits the memory of the whole member:
@@ -76,6 +87,9 @@ impl NodeConfig {
             peers: BTreeMap::new(),
             data_dir: data_dir.into(),
             may_create: true,
+            repairs: true,
+            client_listen: String::new(),
+            listens: true,
             journal: JournalConfig::default(),
             replica: ReplicaConfig::new(id, Life::ZERO),
             links: LinkConfig {
@@ -111,10 +125,26 @@ impl NodeConfig {
         self.journal.durability != Durability::Memory
     }
 
+    /// Returns `true` if empty founders wait for an order. They look the same on the first day and
+    /// after a loss, and beyond one machine, the silence of other hosts proves nothing.
+    #[doc(hidden)]
+    pub fn awaits_init(&self) -> bool {
+        let own = [&self.listen, &self.advertise, &self.client_listen];
+        let mut addresses = own.into_iter().chain(self.peers.values());
+        !matches!(self.network, Network::Memory(_))
+            && addresses.any(|address| !address.is_empty() && !is_loopback(address))
+    }
+
     /// Returns the settings of the directory, for a member without further options.
-    pub(crate) const fn settings(&self) -> Settings {
+    pub(crate) fn settings(&self) -> Settings {
         let mut settings = Settings::new(self.cluster, self.id, self.journal);
         settings.may_create = self.may_create;
+        settings.repairs = self.repairs;
+        settings.awaits_init = self.awaits_init();
+        // Nobody calls a member that is on a new port, and knows of no other.
+        let is_new = |address: &String| address.is_empty() || address.ends_with(":0");
+        let is_unknown = is_new(&self.listen) && is_new(&self.advertise) && self.peers.is_empty();
+        settings.listens = settings.awaits_init || (self.listens && !is_unknown);
         settings
     }
 
@@ -236,6 +266,30 @@ mod tests {
     use super::*;
 
     type Spoil = fn(&mut NodeConfig);
+
+    #[test]
+    fn any_address_off_loopback_makes_founders_wait_for_an_order() {
+        let places: [fn(&mut NodeConfig, String); 4] = [
+            |config, address| config.listen = address,
+            |config, address| config.advertise = address,
+            |config, address| config.client_listen = address,
+            |config, address| config.peers = [(NodeId(2), address)].into(),
+        ];
+        let near = [
+            "127.0.1.1:1",
+            "[::1]:1",
+            "[::ffff:127.0.0.1]:1",
+            "localhost:1",
+        ];
+        let far = ["0.0.0.0:1", "[::]:1", "192.0.2.1:1", "db.example:1"];
+        for place in places {
+            for address in near.into_iter().chain(far) {
+                let mut config = NodeConfig::new(ClusterId(1), NodeId(1), "/data");
+                place(&mut config, address.to_owned());
+                assert_eq!(config.awaits_init(), far.contains(&address), "{address}");
+            }
+        }
+    }
 
     #[test]
     fn absurd_configs_are_refused_with_the_reason() {

@@ -108,6 +108,7 @@ pub mod offline;
 pub mod readiness;
 mod repair;
 pub mod runtime;
+mod settings_file;
 
 pub use builder::NodeBuilder;
 pub use config::{ConfigError, LinkConfig, NodeConfig};
@@ -136,3 +137,4 @@ pub use quorate_journal::Keep;
 pub use repair::repair;
 pub use runtime::file_check::FileCheck;
 pub use runtime::{system::random, tasks};
+pub use settings_file::path_in_settings;

@@ -308,6 +308,7 @@ impl ReplicatedLog for Paxos {
     type Message = Message;
     type Record = Record;
     const ELECTS: bool = true;
+    const CAN_BE_REPAIRED: bool = true;
 
     fn within(config: PaxosConfig, budget: &ByteBudget) -> PaxosConfig {
         config.within(budget)

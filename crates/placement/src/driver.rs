@@ -32,6 +32,20 @@ pub struct Local {
     pub disk_work: Option<u64>,
     /// Copies whose states may differ from those of the last turn. `None` for all.
     pub changed: Option<Vec<CopyId>>,
+    /// Content of the archive, while this host is empty.
+    pub archive: ArchiveContent,
+}
+
+/// Content of the archive of an empty host.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum ArchiveContent {
+    /// It has no log, or the host has no archive.
+    #[default]
+    Nothing,
+    /// It has not been read, for this reason.
+    Unknown(String),
+    /// It has the logs of a cluster.
+    Cluster,
 }
 
 /// Copy of a log on one host.

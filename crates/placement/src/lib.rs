@@ -44,8 +44,8 @@ pub use catalog::{
     Catalog, Change, ChangeState, CopyId, HostEntry, HostRecord, HostState, Log, LogId, LogSpec,
     Order, Outcome, ReadCopies, Succession,
 };
-pub use driver::{Action, CopyState, Local, LogState, Opening, Peer, Task};
-pub use keeper::Keeper;
+pub use driver::{Action, ArchiveContent, CopyState, Local, LogState, Opening, Peer, Task};
+pub use keeper::{Founding, Keeper};
 pub use planner::{Forecast, Goal, UnmetGoal};
 pub use report::{Archived, Standing};
 pub use settings::{ArchiveSettings, Settings, Timing};

@@ -31,6 +31,8 @@ pub(crate) enum Message {
     Later(u64, BTreeSet<CopyId>),
     /// Answer to a report or a call from another cluster.
     Refusal(Identity),
+    /// Order to found a cluster, for this [run](Report::run) of a seed, with the names to reserve.
+    Found(u64, Vec<String>),
 }
 
 /// Marks by which the hosts of different clusters tell each other apart.
@@ -486,7 +488,7 @@ impl Message {
                 name_hash: call.name_hash,
             }),
             Self::Refusal(identity) => Some(*identity),
-            Self::Later(..) => None,
+            Self::Later(..) | Self::Found(..) => None,
         }
     }
 
@@ -730,7 +732,8 @@ mod tests {
             cluster: Some(3),
             name_hash: None,
         };
-        let golden: [(_, &[u8]); 4] = [
+        let golden: [(_, &[u8]); 5] = [
+            (Message::Found(2, vec!["a".into()]), b"\x05\x02\x01\x01a"),
             (Message::Refusal(identity), b"\x04\x01\x03\0"),
             (
                 Message::Report(9, report.into()),

@@ -29,8 +29,9 @@ pub struct Settings {
     pub cluster_name: Option<String>,
     /// `true` if whoever reaches this host may join: it has a certificate, or is on this machine.
     pub trusts_peers: bool,
-    /// `true` if this host founds no cluster, even as a seed. Default: `false`.
-    pub only_joins: bool,
+    /// `true` if this host founds a cluster only [by order](crate::Keeper::order_founding).
+    /// Default: `false`.
+    pub awaits_init: bool,
     /// `true` if this host, while it is empty, asks to join although its id was removed. Default:
     /// `false`.
     pub reuses_id: bool,
@@ -87,7 +88,7 @@ impl Settings {
             seeds,
             cluster_name: None,
             trusts_peers: false,
-            only_joins: false,
+            awaits_init: false,
             reuses_id: false,
             kinds: BTreeSet::new(),
             replace_after: Duration::from_secs(300),

@@ -287,6 +287,7 @@ impl ReplicatedLog for PrimaryBackup {
     type Message = Message;
     type Record = Record;
     const ELECTS: bool = false;
+    const CAN_BE_REPAIRED: bool = true;
 
     fn within(config: PrimaryBackupConfig, budget: &ByteBudget) -> PrimaryBackupConfig {
         config.within(budget)

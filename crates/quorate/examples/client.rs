@@ -45,7 +45,7 @@ pub async fn main() -> Result<(), Box<dyn Error>> {
     for id in voters {
         let earlier = voters.into_iter().zip(hosts.iter().map(Host::address));
         let config = HostConfig::new(ClusterId(1), id, dir.path().join(id.to_string()));
-        let host = Host::start(config.peers(earlier).repair(true)).await?;
+        let host = Host::start(config.peers(earlier)).await?;
         let log = LogConfig::new::<Raft>(RaftConfig::for_voters(&voters), Sum::default);
         let node = host.found("sum", log).await?;
         let listener = TcpListener::bind("127.0.0.1:0").await?;

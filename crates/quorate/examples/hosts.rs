@@ -38,7 +38,7 @@ const LOGS: [(&str, &str); 3] = [
 async fn start(dir: &Path, id: NodeId, earlier: &[Host]) -> Result<Host, Box<dyn Error>> {
     let peers = (1..).map(NodeId).zip(earlier.iter().map(Host::address));
     let config = HostConfig::new(ClusterId(1), id, dir.join(id.to_string()));
-    let host = Host::start(config.peers(peers).repair(true)).await?;
+    let host = Host::start(config.peers(peers)).await?;
     for (name, policy) in LOGS {
         let log = LogConfig::with_policy(policy.parse()?, &FOUNDERS, Sum::default);
         if FOUNDERS.contains(&id) {

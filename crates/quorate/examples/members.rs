@@ -35,7 +35,7 @@ async fn start(
     let addresses = earlier.iter().map(|(host, _)| host.address());
     let peers = (1..).map(NodeId).zip(addresses);
     let config = HostConfig::new(ClusterId(1), id, dir.join(id.to_string()));
-    let host = Host::start(config.peers(peers).repair(true)).await?;
+    let host = Host::start(config.peers(peers)).await?;
     let log = LogConfig::new::<Raft>(RaftConfig::for_voters(&FOUNDERS), Sum::default);
     let member = if FOUNDERS.contains(&id) {
         host.found("sum", log).await?

@@ -32,10 +32,10 @@ impl TypedStateMachine for Guests {
 const ID: NodeId = NodeId(1);
 
 async fn start(cluster: ClusterId, dir: &Path) -> Result<Host, Box<dyn Error>> {
-    Ok(Host::start(HostConfig::new(cluster, ID, dir).repair(true)).await?)
+    Ok(Host::start(HostConfig::new(cluster, ID, dir)).await?)
 }
 
-/// Opens the log. A sole founder first listens for five seconds, in case it has lost its disk.
+/// Opens the log.
 async fn found(host: &Host) -> Result<Node<Guests>, Box<dyn Error>> {
     let log = LogConfig::new::<Raft>(RaftConfig::for_voters(&[ID]), Guests::default);
     let node = host.found("guests", log).await?;

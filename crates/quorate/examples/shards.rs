@@ -56,7 +56,7 @@ fn log_config() -> Result<LogConfig<Accounts>> {
 async fn start(dir: &Path, id: NodeId, earlier: &[Host]) -> Result<Host> {
     let peers = (1..).map(NodeId).zip(earlier.iter().map(Host::address));
     let config = HostConfig::new(ClusterId(1), id, dir.join(id.to_string()));
-    Ok(Host::start(config.peers(peers).repair(true)).await?)
+    Ok(Host::start(config.peers(peers)).await?)
 }
 
 /// Orders a change. It is refused for a moment by a new leader, and until a new voter has caught up.

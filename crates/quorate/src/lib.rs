@@ -30,11 +30,11 @@
 //! | start with | if | examples |
 //! |---|---|---|
 //! | [`Cluster`] | the library shall place logs, and replace lost copies | `counter`, `ledger`, `http`, `embed`, `on_disk`, `heal` |
-//! | [`Host`], with `HostConfig::repair` | you place logs and change their members | `hosts`, `shards`, `members`, `client`, `new_cluster` |
+//! | [`Host`] | you place logs and change their members | `hosts`, `shards`, `members`, `client`, `new_cluster` |
 //! | [`Node::start`] | you write a protocol | `protocol` |
 //!
-//! [`Node::start`] repairs nothing, and **a majority of empty directories founds a second cluster**.
-//! `docs/limits.md` lists what can lose data.
+//! Off loopback, a new cluster waits for [`Cluster::init`], and a new log of the other two for
+//! [`Node::init`]. `docs/limits.md` lists what can lose data.
 //!
 //! # Features
 //!

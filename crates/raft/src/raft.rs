@@ -280,6 +280,7 @@ impl ReplicatedLog for Raft {
     type Message = Message;
     type Record = Record;
     const ELECTS: bool = true;
+    const CAN_BE_REPAIRED: bool = true;
 
     fn within(config: RaftConfig, budget: &ByteBudget) -> RaftConfig {
         config.within(budget)

@@ -253,6 +253,7 @@ impl<L: ReplicatedLog> ReplicatedLog for Linked<L> {
     type Message = Frame<L::Message>;
     type Record = L::Record;
     const ELECTS: bool = L::ELECTS;
+    const CAN_BE_REPAIRED: bool = L::CAN_BE_REPAIRED;
 
     fn within(mut config: Self::Config, budget: &ByteBudget) -> Self::Config {
         config.log = L::within(config.log, budget);

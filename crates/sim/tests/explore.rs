@@ -82,6 +82,7 @@ impl<L: ReplicatedLog> ReplicatedLog for Hasty<L> {
     type Message = L::Message;
     type Record = L::Record;
     const ELECTS: bool = L::ELECTS;
+    const CAN_BE_REPAIRED: bool = L::CAN_BE_REPAIRED;
 
     fn within(config: L::Config, budget: &ByteBudget) -> L::Config {
         L::within(config, budget)

@@ -213,6 +213,7 @@ impl ReplicatedLog for SwitchableLog {
     type Record = SwitchableRecord;
     /// Drivers ask [`Self::elects`] instead.
     const ELECTS: bool = false;
+    const CAN_BE_REPAIRED: bool = true;
 
     fn within(config: SwitchableConfig, budget: &ByteBudget) -> SwitchableConfig {
         SwitchableConfig {

@@ -123,7 +123,7 @@ pub use frame::{ConnectionId, Frame, Lane, Received};
 pub use incoming::Incoming;
 pub use memory::MemoryNetwork;
 #[doc(hidden)]
-pub use names::{Resolver, check_loopback};
+pub use names::{Resolver, check_loopback, is_loopback};
 pub use network::Network;
 pub use peer::{ConnectionStatus, LaneStatus};
 pub use port::{Dialer, Port, PortUser};

@@ -96,6 +96,17 @@ fn look_up(address: &str) -> Answer {
     Ok(address.to_socket_addrs().map_err(unknown)?.collect())
 }
 
+/// Returns `true` if `host:port` is on loopback, whatever a name server says.
+pub fn is_loopback(address: &str) -> bool {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    host.rsplit('.').next() == Some("localhost")
+        || address.parse().as_ref().is_ok_and(is_loopback_socket)
+}
+
+const fn is_loopback_socket(socket: &SocketAddr) -> bool {
+    socket.ip().to_canonical().is_loopback()
+}
+
 /// Checks that a host does not listen on loopback by accident. Blocks on the name server.
 ///
 /// Debian, for one, gives a machine's own name the address 127.0.1.1. `address` is `None` if nobody
@@ -120,25 +131,19 @@ fn judge_loopback(
     look_up: impl Fn(&str) -> Answer,
     is_local: impl Fn(&SocketAddr) -> bool,
 ) -> Result<Option<String>, String> {
-    let is_loopback = |socket: &SocketAddr| socket.ip().is_loopback();
-    let names_loopback = |address: &str| {
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        host.rsplit('.').next() == Some("localhost")
-            || address.parse().as_ref().is_ok_and(is_loopback)
-    };
     // A listener takes the first socket.
     let means_loopback =
-        |address| look_up(address).is_ok_and(|all| all.first().is_some_and(is_loopback));
+        |address| look_up(address).is_ok_and(|all| all.first().is_some_and(is_loopback_socket));
     let cause = match address {
-        Some(address) if !names_loopback(address) && means_loopback(address) => {
+        Some(address) if !is_loopback(address) && means_loopback(address) => {
             format!("{address} means loopback on this machine")
         }
-        None if !seeds.iter().all(|seed| names_loopback(seed)) => {
+        None if !seeds.iter().all(|seed| is_loopback(seed)) => {
             "this host has no address, and takes one on loopback".to_owned()
         }
         _ => return Ok(None),
     };
-    let is_near = |socket: &SocketAddr| is_loopback(socket) || is_local(socket);
+    let is_near = |socket: &SocketAddr| is_loopback_socket(socket) || is_local(socket);
     let is_remote = |seed: &&String| look_up(seed).is_ok_and(|all| !all.iter().any(is_near));
     match seeds.iter().find(is_remote) {
         Some(seed) => Err(format!("{cause}, where {seed} cannot reach this host")),

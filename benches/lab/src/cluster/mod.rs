@@ -268,6 +268,11 @@ impl Cluster {
     /// Starts the members that do not run and waits until they are ready. Returns their number.
     pub(crate) async fn start_missing(&mut self) -> Result<usize> {
         workspace::create(&self.layout.dir)?;
+        // On loopback and in memory, members found their cluster by themselves.
+        let needs_init = self.layout.has_namespaces
+            && self.foreign.is_none()
+            && self.have_data.is_empty()
+            && self.layout.policy.durability != Durability::Memory;
         let mut starting = Vec::new();
         for id in self.ids() {
             if self.process(id).is_err() {
@@ -276,6 +281,9 @@ impl Cluster {
         }
         for &(id, from) in &starting {
             self.wait_ready(id, from).await?;
+        }
+        if needs_init {
+            operator::init(&self.layout.client_addr(1)).await?;
         }
         Ok(starting.len())
     }
@@ -469,10 +477,9 @@ impl Cluster {
     /// Starts member `id`, which has lost data, and waits until it has everything again and votes. Returns the time that this took.
     pub(crate) async fn start_repaired(&mut self, id: u16) -> Result<Duration> {
         let began = Instant::now();
-        self.flags.push("--repair=true".to_owned());
-        let started = self.start(id).await;
-        self.flags.pop();
-        started?;
+        // Its directory may be gone.
+        self.have_data.remove(&id);
+        self.start(id).await?;
         self.until(id, |status| !status.is_returning())
             .await
             .with_context(|| format!("member {id} has not got its data back"))?;

@@ -147,6 +147,12 @@ impl Operator {
     }
 }
 
+/// Lets the founder at `address` found its cluster.
+pub(crate) async fn init(address: &str) -> Result<()> {
+    let founded = ask_within(address, &["QUORATE", "INIT"], PATIENCE).await;
+    founded.context("the cluster was not founded").map(drop)
+}
+
 /// Lets the member at `address` take a snapshot, and waits until that is durable. A new member first has to apply something.
 pub(crate) async fn take_snapshot(address: &str) -> Result<()> {
     let end = Instant::now() + ORDER;

@@ -34,7 +34,7 @@ pub(crate) enum Verb {
     Resume(Member),
     /// Restart a member with its data.
     Restart(Member),
-    /// Kill a member and delete its data, and restart it with `--repair`: it gets its data back from the others.
+    /// Kill a member and delete its data, and restart it: it gets its data back from the others.
     Wipe(Member),
     /// Add a member. It gets a vote once it has caught up.
     Add {
@@ -284,7 +284,7 @@ async fn wipe(cluster: &mut Cluster, id: u16) -> Result<()> {
         bail!("with durability `memory` there is no data to delete");
     }
     cluster.lose_disk(id)?;
-    println!("the data of member {id} is deleted; the member is started with --repair");
+    println!("the data of member {id} is deleted; the member is started again");
     promote_another(cluster, id).await?;
     let took = cluster.start_repaired(id).await?;
     println!("member {id} has its data back after {took:.1?}");

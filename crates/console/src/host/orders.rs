@@ -56,6 +56,7 @@ impl Session {
         let host = Arc::clone(&self.host);
         let cluster = &host.cluster;
         match order {
+            Order::Init { new } => self.init(new).await,
             Order::Drain { host, wait } => self.drain(NodeId(host), wait).await,
             Order::Undrain { host, wait } => self.add(NodeId(host), None, wait).await,
             Order::Add {
@@ -74,6 +75,7 @@ impl Session {
                 self.begin(format!("create log {log:?}"), created).await?;
                 self.done(&format!("log {log:?} serves")).await
             }
+            Order::Drop { log } if self.awaits_restore(&log) => self.give_up(&log).await,
             Order::Drop { log } => self.drop_log(&log).await,
             Order::Policy { log, policy, wait } => self.set_policy(&log, policy, wait).await,
             Order::Copies { log, copies, wait } => {

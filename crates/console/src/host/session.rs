@@ -53,6 +53,9 @@ impl Session {
     /// Returns the health of a log, which needs no quorum.
     pub(super) async fn log(&self, name: &str) -> Result<LogHealth> {
         let found = self.find(name).await;
+        if found.is_none() {
+            self.check_is_known(name).await?;
+        }
         Ok(found.ok_or_else(|| ClusterError::NotFound(name.to_owned()))?)
     }
 

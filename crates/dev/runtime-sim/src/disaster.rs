@@ -29,8 +29,11 @@ pub(crate) struct Disaster {
 
 impl Disaster {
     /// The program of the new hosts. Each may create the main log, and host 1 restores until that
-    /// has succeeded.
+    /// has succeeded. The restore founds the cluster, unless that host has begun an empty one.
     pub(crate) async fn on_host(&self, cluster: &Cluster, shared: &Shared) -> Outcome {
+        if cluster.id().0 == 1 && shared.dice.one_in(2) {
+            let _ = cluster.init_new().await;
+        }
         if shared.dice.one_in(3) {
             let _ = cluster
                 .create::<List>(MAIN, LogSpec::new(shared.policy))

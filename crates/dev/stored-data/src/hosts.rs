@@ -68,7 +68,7 @@ async fn start(dir: &Path) -> Result<BTreeMap<u64, Host>> {
     for id in 1..=3 {
         let earlier = hosts.iter().map(|(id, host)| (NodeId(*id), host.address()));
         let config = HostConfig::new(ClusterId(7), NodeId(id), dir.join(id.to_string()));
-        let host = Host::start(config.peers(earlier)).await?;
+        let host = Host::start(config.peers(earlier).repair(false)).await?;
         for other in hosts.values() {
             other.set_peer(NodeId(id), host.address());
         }

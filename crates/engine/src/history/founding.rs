@@ -23,7 +23,9 @@ const ORDER_TIMEOUT: Duration = Duration::from_secs(10);
 #[non_exhaustive]
 pub enum FoundingError {
     /// The member belongs to a history already, is known to have lost its data, or is no founder.
-    #[error("only an empty founder founds a cluster")]
+    #[error(
+        "this member is no empty founder: its cluster exists, or other members have to found it"
+    )]
     NotEmpty,
     /// Another member has data, which a second cluster would leave behind.
     #[error("member {0} has data: wait for a quorum, or save it with `read_stopped_member`")]
@@ -34,12 +36,21 @@ pub enum FoundingError {
     /// The member has ended, or the founders did not agree in time. They may still do so.
     #[error("the founders have not agreed yet: look at `history` in the status")]
     Undecided,
+    /// A founder does not answer, or is not empty, or names other founders.
+    #[error("founder {0} is missing: start it on an empty directory, with the same founders")]
+    Missing(NodeId),
+    /// The member has just started, and the members of an existing cluster may still call it.
+    #[error("this member still listens for an existing cluster: try again in a few seconds")]
+    Listening,
 }
 
 /// Times of the agreement, which need not be durable.
 pub(super) struct Progress {
     /// Last time at which the ballots changed, or too few members were there for one.
     since: Instant,
+    /// End of the order to found with all founders.
+    init_until: Instant,
+    /// End of the order to found with a quorum of them.
     ordered_until: Instant,
 }
 
@@ -47,12 +58,33 @@ impl Progress {
     pub(super) const fn new(now: Instant) -> Self {
         Self {
             since: now,
+            init_until: Instant::ZERO,
             ordered_until: Instant::ZERO,
         }
     }
 }
 
 impl<D: Disk> Admission<D> {
+    /// Lets the founders found the cluster, by order of an operator, if all of them are there and
+    /// empty.
+    ///
+    /// # Errors
+    /// [`JournalError`] if the disk failed. The member has to end.
+    pub fn order_init(
+        &mut self,
+        now: Instant,
+    ) -> Result<Result<Outcome, FoundingError>, JournalError> {
+        if let Err(refusal) = self.check_empty(now) {
+            return Ok(Err(refusal));
+        } else if let Some(missing) = self.missing_founders(now).first() {
+            return Ok(Err(FoundingError::Missing(*missing)));
+        } else if now.since(self.start.at) < self.listening() {
+            return Ok(Err(FoundingError::Listening));
+        }
+        self.founding.init_until = now + ORDER_TIMEOUT;
+        self.begin_ballot(now).map(Ok)
+    }
+
     /// Lets enough founders for every quorum found the cluster, by order of an operator.
     ///
     /// # Errors
@@ -61,25 +93,66 @@ impl<D: Disk> Admission<D> {
         &mut self,
         now: Instant,
     ) -> Result<Result<Outcome, FoundingError>, JournalError> {
-        if !self.is_cofounder(&self.own) {
-            return Ok(Err(FoundingError::NotEmpty));
-        }
-        let running: Vec<_> = self.running(now).cloned().collect();
-        if let Some(holder) = running.iter().find(|theirs| self.concerns(theirs)) {
-            return Ok(Err(FoundingError::HasData(holder.id())));
-        }
-        let present = running.iter().filter(|theirs| self.is_cofounder(theirs));
-        if present.count() + 1 < self.founders_needed() {
+        let founders = self.own.view.configuration.voters().len();
+        if let Err(refusal) = self.check_empty(now) {
+            return Ok(Err(refusal));
+        } else if founders - self.missing_founders(now).len() < self.founders_needed() {
             return Ok(Err(FoundingError::NoMajority));
         }
-        if self.own.view.configuration.voters().len() > 1 {
+        if founders > 1 {
             tracing::warn!("founding a cluster with a quorum of the founders, as ordered");
         }
-        let before = self.own.record.clone();
         self.founding.ordered_until = now + ORDER_TIMEOUT;
+        self.begin_ballot(now).map(Ok)
+    }
+
+    /// Fails unless this member is an empty founder, and hears no member with data.
+    fn check_empty(&mut self, now: Instant) -> Result<(), FoundingError> {
+        if !self.is_cofounder(&self.own) {
+            return Err(FoundingError::NotEmpty);
+        }
+        let running: Vec<_> = self.running(now).cloned().collect();
+        match running.iter().find(|theirs| self.concerns(theirs)) {
+            Some(holder) => Err(FoundingError::HasData(holder.id())),
+            None => Ok(()),
+        }
+    }
+
+    fn begin_ballot(&mut self, now: Instant) -> Result<Outcome, JournalError> {
+        let before = self.own.record.clone();
         self.own.record.ballots.begin(before.member, before.disk);
         self.advance(now)?;
-        self.commit(before).map(Ok)
+        self.commit(before)
+    }
+
+    /// Returns the other founders that are silent, or would not found together with this one.
+    fn missing_founders(&self, now: Instant) -> Vec<NodeId> {
+        let is_present = |voter| {
+            let mut running = self.running(now);
+            running.any(|theirs| theirs.id() == voter && self.is_cofounder(theirs))
+        };
+        let mut voters = self.own.view.configuration.voters();
+        voters.retain(|voter| *voter != self.own.id() && !is_present(*voter));
+        voters
+    }
+
+    /// Returns the time from the start for which all founders together listen before they found.
+    fn listening(&self) -> Duration {
+        let settings = &self.start.settings;
+        // Its cluster may have grown since.
+        let may_have_grown = self.own.view.configuration.voters().len() == 1 || settings.has_seeds;
+        if may_have_grown && self.own.founds == Founds::WithAll && settings.listens {
+            LISTENING
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    /// Returns `true` if this member begins no ballot, and only follows that of one with an order.
+    fn lacks_order(&self, now: Instant) -> bool {
+        self.start.settings.awaits_init
+            && self.own.founds == Founds::WithAll
+            && now >= self.founding.init_until.max(self.founding.ordered_until)
     }
 
     /// Returns the least number of members that found a history.
@@ -131,17 +204,12 @@ impl<D: Disk> Admission<D> {
             Duration::ZERO
         } else if present.len() + 1 < voters.len() {
             GRACE
-        } else if (voters.len() == 1 || self.start.settings.has_seeds)
-            && self.own.founds == Founds::WithAll
-            && self.start.settings.listens
-        {
-            // Its cluster may have grown since.
-            LISTENING
         } else {
-            Duration::ZERO
+            self.listening()
         };
-        let is_ready =
-            self.founding_disks(now, running()).is_some() && now.since(self.start.at) >= listening;
+        let is_ready = self.founding_disks(now, running()).is_some()
+            && now.since(self.start.at) >= listening
+            && !self.lacks_order(now);
         let heard = self.heard.values().map(|(_, theirs)| theirs);
         let others: Vec<_> = heard
             .filter(|one| self.is_cofounder(one))
@@ -179,14 +247,23 @@ impl<D: Disk> Admission<D> {
             self.complete(proposal);
             return None;
         }
-        let is_missing = |voter: &NodeId| *voter != id && !present.contains(voter);
-        let missing: Vec<_> = voters.into_iter().filter(is_missing).collect();
-        Some(self.describe_wait(&missing))
+        Some(self.describe_wait(now))
     }
 
-    /// Returns what an empty founder waits for, if these others are missing.
-    fn describe_wait(&self, missing: &[NodeId]) -> String {
+    /// Returns what an empty founder waits for.
+    fn describe_wait(&self, now: Instant) -> String {
+        let missing = &self.missing_founders(now)[..];
         match (missing, self.own.founds) {
+            ([], _) if self.lacks_order(now) => {
+                "its directory is empty, which may be a lost disk, \
+                 so it waits for its cluster. If the cluster is new, found it with `Node::init`"
+                    .to_owned()
+            }
+            _ if self.lacks_order(now) => format!(
+                "its directory is empty, which may be a lost disk, so it waits for {}. If the \
+                 cluster is new, start all founders, and found it with `Node::init`",
+                Founders::new(missing, &[])
+            ),
             ([], _) => "it founds a new cluster, unless a member with data answers".to_owned(),
             (_, Founds::WithAll) => format!(
                 "its directory is empty, which may be a lost disk, so it waits for {}. If the \

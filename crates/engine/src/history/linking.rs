@@ -95,7 +95,7 @@ impl<D: Disk> Admission<D> {
             self.ending = Some(Ending::Misconfigured(format!(
                 "this new member has founded a cluster alone, but member {id} expects it in \
                  {there}{}: if its directory holds nothing of value, remove it, and start with the \
-                 same members (`voters` in the config of the log) and `NodeBuilder::repairs`",
+                 same members (`voters` in the config of the log)",
                 theirs
                     .cluster_founders()
                     .map_or_else(String::new, |all| format!(", founded by {all}")),
@@ -105,7 +105,7 @@ impl<D: Disk> Admission<D> {
         let text = format!(
             "it belongs to {there}, this member to {here}. One of the two has a directory or an \
              address of another cluster: correct that, or move the wrong directory away and start \
-             its member with `NodeBuilder::repairs`"
+             its member on an empty one"
         );
         self.report(id, text);
     }

@@ -62,6 +62,8 @@ pub(crate) struct Start {
     pub(crate) founders: Option<Founders>,
     /// `true` if the journal held more than a new or a restored directory does.
     pub(crate) is_used: bool,
+    /// `true` if an empty directory may be a lost disk, so that it founds only with all founders.
+    pub(crate) is_wary: bool,
     pub(crate) elects: bool,
     /// Size of the log's largest quorum, unless its quorums are majorities.
     pub(crate) largest_quorum: Option<usize>,
@@ -165,12 +167,10 @@ impl HistoryStatus {
 impl<D: Disk> Admission<D> {
     pub(crate) fn new(start: Start, record: Record, files: Option<Files<D>>, rng: Rng) -> Self {
         let settings = &start.settings;
-        let is_wary = settings.repairs || !settings.may_create;
         let founds = match &files {
-            _ if !settings.may_found && record.restored.is_none() => Founds::Never,
             Some(files) if files.run.is_repaired() => Founds::Never,
             // A restored directory is no lost disk.
-            Some(_) if is_wary && record.restored.is_none() => Founds::WithAll,
+            Some(_) if start.is_wary && record.restored.is_none() => Founds::WithAll,
             _ => Founds::WithMajority,
         };
         let founders = files.as_ref().map(|files| &files.founders);
@@ -207,7 +207,7 @@ impl<D: Disk> Admission<D> {
             return Retention::NothingUnlessFounder;
         };
         let is_held = match self.own.record.standing {
-            Standing::Empty => self.start.settings.repairs,
+            Standing::Empty => self.start.settings.holds_empty_member(),
             Standing::Admitted => false,
             Standing::Retired | Standing::Waiting => true,
         };
@@ -460,7 +460,8 @@ impl<D: Disk> Admission<D> {
                 Ok(()) => {
                     self.own.serial += 1;
                     outcome.changed = true;
-                    let is_awaited = self.start.settings.repairs || self.files.is_none();
+                    let is_awaited =
+                        self.start.settings.holds_empty_member() || self.files.is_none();
                     outcome.has_founded = has_founded && is_awaited;
                     outcome.disconnect = self.own.record.replaced_since(&before);
                     self.log_change(&before);

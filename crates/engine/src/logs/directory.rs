@@ -287,7 +287,8 @@ fn journal_config(config: JournalConfig) -> JournalConfig {
 
 fn log_settings(settings: &Settings) -> Settings {
     let mut settings = *settings;
-    (settings.listens, settings.rests_after) = (settings.repairs, Some(Settings::REST_AFTER));
+    settings.listens &= settings.repairs;
+    settings.rests_after = Some(Settings::REST_AFTER);
     (settings.repairs, settings.may_create) = (true, true);
     settings.journal.durability = Durability::Fsync;
     settings

@@ -1,4 +1,4 @@
-//! A founding by order, in a log whose quorums are no majorities.
+//! Foundings by order.
 
 use quorate_engine::FoundingError;
 use quorate_paxos::{Paxos, PaxosConfig, Quorums};
@@ -34,4 +34,53 @@ fn a_founding_waits_for_the_largest_quorum() {
         let refusal = first.order_founding(Instant::ZERO).unwrap().err();
         assert_eq!(refusal, (!is_enough).then_some(FoundingError::NoMajority));
     }
+}
+
+/// Lets all these members meet each other for ten seconds.
+fn mingle(members: &mut [Admission<MemDisk>], now: &mut Instant) {
+    for _ in 0..20 {
+        *now = *now + Duration::from_millis(500);
+        for one in 0..members.len() {
+            for other in 0..members.len() {
+                let theirs = members[other].credentials(None);
+                members[one].meet(*now, theirs, None).unwrap();
+            }
+            members[one].tick(*now).unwrap();
+        }
+    }
+}
+
+fn awaiting_init(id: u64, voters: &[u64]) -> Admission<MemDisk> {
+    let member = Member::with(id, voters, |settings| settings.awaits_init = true);
+    member.running.unwrap().admission
+}
+
+#[test]
+fn founders_that_await_init_found_only_by_that_order_and_all_together() {
+    let mut now = Instant::ZERO;
+    let mut members = vec![awaiting_init(1, THREE), awaiting_init(2, THREE)];
+    mingle(&mut members, &mut now);
+    let refusal = members[1].order_init(now).unwrap().err();
+    assert_eq!(refusal, Some(FoundingError::Missing(NodeId(3))));
+
+    members.push(awaiting_init(3, THREE));
+    mingle(&mut members, &mut now);
+    assert!(members.iter().all(|member| member.status().id.is_none()));
+    members[1].order_init(now).unwrap().unwrap();
+    mingle(&mut members, &mut now);
+    let history = members[0].status().id;
+    assert!(history.is_some() && members.iter().all(|member| member.status().id == history));
+    let refusal = members[0].order_init(now).unwrap().err();
+    assert_eq!(refusal, Some(FoundingError::NotEmpty));
+}
+
+#[test]
+fn a_sole_founder_listens_for_its_cluster_before_it_takes_init() {
+    let mut now = Instant::ZERO;
+    let mut members = [awaiting_init(1, &[1])];
+    let refusal = members[0].order_init(now).unwrap().err();
+    assert_eq!(refusal, Some(FoundingError::Listening));
+    mingle(&mut members, &mut now);
+    assert_eq!(members[0].status().id, None);
+    assert!(members[0].order_init(now).unwrap().unwrap().has_founded);
 }

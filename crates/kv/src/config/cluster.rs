@@ -22,7 +22,7 @@ impl ProcessOptions {
         let (seeds, member) = (peers("seeds", given)?, &mut self.member);
         if member.peers.is_some() || member.join.is_some() {
             return absurd("seeds", given, "does not go with --peers or --join");
-        } else if member.repair.replace(true) == Some(false) {
+        } else if member.repair == Some(false) {
             return absurd(
                 "seeds",
                 given,
@@ -105,7 +105,7 @@ impl ProcessOptions {
         let options = ClusterOptions {
             seeds: node.peers.clone(),
             joins: !settings.founding.learners.is_empty(),
-            only_joins: self.join_only.unwrap_or(false),
+            awaits_init: node.awaits_init(),
             reuses_id: self.reuse_id.unwrap_or(false),
             manages: self.seeds.is_some(),
             is_redis_cluster: self.redis_cluster.unwrap_or(false),
@@ -141,7 +141,6 @@ impl ProcessOptions {
             .parse::<SocketAddr>()
             .is_ok_and(|it| it.ip().is_unspecified());
         match &self.seeds {
-            None if options.only_joins => absurd("join-only", true, "needs --seeds"),
             None if options.reuses_id => absurd("reuse-id", true, "needs --seeds"),
             None if options.is_redis_cluster => absurd(
                 "redis-cluster",

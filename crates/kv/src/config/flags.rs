@@ -5,7 +5,6 @@
 #[rustfmt::skip]
 const WORDS: &[(&str, &str)] = &[
     ("`repair()`", "--repair"),
-    ("`NodeBuilder::repairs`", "--repair"),
     ("`HostConfig::repair`", "--repair"),
     ("`NodeConfig::cluster`", "--cluster"),
     ("`NodeConfig::peers`", "--peers"),
@@ -14,6 +13,7 @@ const WORDS: &[(&str, &str)] = &[
     ("set `election_timeout`", "set --election-timeout-ms"),
     ("or of another protocol", "or of another protocol (--protocol)"),
     ("`read_stopped_member`", "`quorate-kv recover`"),
+    ("`Node::init`", "`quorate-kv init`"),
     ("`Node::found`", "QUORATE FOUND"),
     ("in the configuration of the cluster", "in QUORATE MEMBERS"),
 ];

@@ -1,7 +1,7 @@
 //! Settings from flags, environment variables and the file.
 
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser};
 use quorate_core::ByteBudget;
@@ -20,7 +20,7 @@ use super::settings::absurd;
 /// Without any setting, a single member runs on 127.0.0.1 and keeps its data in ~/.local/share/quorate-kv. Otherwise --id and
 /// --data are required.
 ///
-/// Exit codes: 0 stopped by SIGTERM or SIGINT, 65 corrupt data, 66 this id had another data directory before and needs a new id or --repair,
+/// Exit codes: 0 stopped by SIGTERM or SIGINT, 65 corrupt data, 66 this id had another data directory before and repair is off,
 /// 69 cannot listen at an address, 70 internal error, 71 the system refused a thread or a signal handler, 74 disk error,
 /// 76 a command that this version cannot apply, 78 invalid settings, or the data directory is in use,
 /// 77 this host was removed from a cluster with a catalog, 79 a state that differs from that of the other members.
@@ -29,7 +29,7 @@ use super::settings::absurd;
     name = "quorate-kv",
     version,
     rename_all = "kebab-case",
-    after_help = "Other commands: quorate-kv status, ok-to-stop, backup, restore, load, recover, password. Each explains itself with --help."
+    after_help = "Other commands: quorate-kv init, status, ok-to-stop, backup, restore, load, recover, password. Each explains itself with --help."
 )]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Options {
@@ -50,7 +50,7 @@ pub struct Options {
     #[arg(long, env = "QUORATE_REQUIRE_DATA", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub require_data: Option<bool>,
     /// Repair a member whose data is damaged, lost or wrong: set the data aside and get it from the other members. Until then it
-    /// has no vote. An empty member founds a cluster only together with all founders [default: false]
+    /// has no vote. An empty member founds a cluster only together with all founders [default: true]
     #[arg(long, env = "QUORATE_REPAIR", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub repair: Option<bool>,
     /// Listen address for clients [default: 127.0.0.1, port 17000 + id]
@@ -177,14 +177,10 @@ pub struct ProcessOptions {
     #[arg(long, env = "QUORATE_ANNOUNCE_ADDR", value_name = "HOST[:PORT]")]
     pub announce_addr: Option<String>,
     /// Hosts that found a cluster which manages itself, or any present ones, with their addresses for members. The same on all
-    /// hosts. Replaces --peers and --join, and implies --repair. --peer-addr defaults to this host's entry, or else to the address
+    /// hosts. Replaces --peers and --join. --peer-addr defaults to this host's entry, or else to the address
     /// from which it reaches the seeds
     #[arg(long, env = "QUORATE_SEEDS", value_name = "ID=HOST:PORT,…")]
     pub seeds: Option<String>,
-    /// Never found a cluster, even as an empty seed. Set it on all hosts once the cluster exists, so
-    /// that seeds which lose their disks cannot found a second one [default: false]
-    #[arg(long, env = "QUORATE_JOIN_ONLY", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
-    pub join_only: Option<bool>,
     /// Join with an empty directory although this id was removed, as a new host would. On its old
     /// directory, a removed host still ends with exit code 77 [default: false]
     #[arg(long, env = "QUORATE_REUSE_ID", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
@@ -266,21 +262,20 @@ impl ProcessOptions {
 
     /// Adds the settings of the file to those that are given.
     fn with_file(self) -> Result<Self, ConfigError> {
-        let Some(path) = &self.member.config else {
+        let Some(path) = self.member.config.clone() else {
             return Ok(self);
         };
         let file = path.display().to_string();
-        let text = match std::fs::read_to_string(path) {
+        let text = match std::fs::read_to_string(&path) {
             Ok(text) => text,
             Err(error) => return Err(ConfigError::File { file, error }),
         };
         match Self::from_toml(&text) {
             Ok(other) => Ok(Self {
-                member: self.member.or(other.member),
+                member: self.member.or(other.member.with_paths_from(&path)?),
                 max_memory: self.max_memory.or(other.max_memory),
                 announce_addr: self.announce_addr.or(other.announce_addr),
                 seeds: self.seeds.or(other.seeds),
-                join_only: self.join_only.or(other.join_only),
                 reuse_id: self.reuse_id.or(other.reuse_id),
                 zone: self.zone.or(other.zone),
                 cluster_name: self.cluster_name.or(other.cluster_name),
@@ -302,7 +297,6 @@ impl ProcessOptions {
             max_memory: take(&mut table, "max-memory")?,
             announce_addr: take(&mut table, "announce-addr")?,
             seeds: take(&mut table, "seeds")?,
-            join_only: take(&mut table, "join-only")?,
             reuse_id: take(&mut table, "reuse-id")?,
             zone: take(&mut table, "zone")?,
             cluster_name: take(&mut table, "cluster-name")?,
@@ -337,6 +331,25 @@ impl Options {
     /// [`ConfigError`] if a variable is unknown, or the file is invalid.
     pub fn gather() -> Result<Self, ConfigError> {
         Ok(ProcessOptions::gather()?.member)
+    }
+
+    /// Lets the relative paths of a `file` of settings count from its folder.
+    fn with_paths_from(mut self, file: &Path) -> Result<Self, ConfigError> {
+        for (name, path) in [
+            ("data", &mut self.data),
+            ("users", &mut self.users),
+            ("tls-cert", &mut self.tls_cert),
+            ("tls-key", &mut self.tls_key),
+            ("tls-ca", &mut self.tls_ca),
+            ("peer-tls-cert", &mut self.peer_tls_cert),
+            ("peer-tls-key", &mut self.peer_tls_key),
+            ("peer-tls-ca", &mut self.peer_tls_ca),
+        ] {
+            let Some(path) = path else { continue };
+            *path = quorate_node::path_in_settings(file, path)
+                .or_else(|why| absurd(name, format_args!("in {}", file.display()), why))?;
+        }
+        Ok(self)
     }
 
     /// Returns the settings of a member that was given none: it runs alone, and keeps its data in the user's directory.
@@ -514,6 +527,15 @@ mod tests {
         assert_eq!(empty, alone, "an empty XDG_DATA_HOME is not set");
         assert_eq!((alone.id, alone.data), (Some(1), Some(data)));
         assert_eq!(Options::alone(|_| None), Options::default());
+    }
+
+    #[test]
+    fn a_path_in_the_file_counts_from_its_folder() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "data = 'member'\n").unwrap();
+        let flags = ["quorate-kv", "--config", file.path().to_str().unwrap()];
+        let options = parse(&flags).with_file().unwrap().member;
+        assert_eq!(options.data, Some(file.path().with_file_name("member")));
     }
 
     #[test]

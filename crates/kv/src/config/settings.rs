@@ -80,13 +80,14 @@ impl Settings {
         let limits = limits(options)?;
         let policy = policy(options)?;
         let durability = policy.durability;
-        let node = node(
+        let mut node = node(
             options,
             (NodeId(id), durability),
             peer_addr,
             &peers,
             &limits,
         )?;
+        node.client_listen.clone_from(&client_addr);
         let log = log(options, policy, NodeId(id), &founding)?;
         let server = ServerConfig {
             policy,
@@ -213,6 +214,10 @@ fn node(
     node.peers = peers.clone();
     node.peers.remove(&id);
     node.may_create = !options.require_data.unwrap_or(false);
+    node.repairs = options.repair.unwrap_or(true);
+    // A first try with no word about other members serves at once.
+    node.listens =
+        options.peer_addr.is_some() || options.peers.is_some() || options.repair.is_some();
     node.journal.durability = durability;
     if let Some(bytes) = options.segment_bytes {
         within("segment-bytes", bytes, 64 << 10, 1 << 30)?;

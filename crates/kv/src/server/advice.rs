@@ -26,6 +26,7 @@ impl Wording for Advice {
         let plain = step.plain_words();
         Some(match step {
             Step::SeeHosts(hosts) => format!("take the steps for {hosts}"),
+            Step::Init => format!("{plain} with quorate-kv init"),
             Step::Undrain(host) => format!("order QUORATE DRAIN {host} OFF"),
             Step::Remove(host) => format!("order QUORATE REMOVE {host}"),
             Step::Promote { log, host } => {

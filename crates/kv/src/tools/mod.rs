@@ -12,6 +12,7 @@ mod client;
 mod fetch;
 mod file;
 mod hosts;
+mod init;
 mod load;
 mod manifest;
 mod ok_to_stop;
@@ -47,6 +48,7 @@ pub(crate) fn run() -> Option<Result<(), End>> {
         // Its flags for TLS are those of a client, and not those of a member.
         "restore" if words().any(|word| word == "--all") => restore_cluster::run(words()),
         "restore" => restore::run(words()),
+        "init" => init::run(words()),
         "load" => load::run(words()),
         "ok-to-stop" => ok_to_stop::run(words()),
         "password" => password(words()),

@@ -284,11 +284,11 @@ fn the_status_names_the_next_step_for_a_shard_until_it_is_repaired() {
         .until("QUORATE SHARD 1 SPLIT\n", "*1\r\n:1\r\n");
     hosts.host(2).until("QUORATE CANCEL 1\n", OK);
     hosts.shows(1, "undone an operator has cancelled it");
-    hosts.run_founder(3, &[]);
+    hosts.run_founder(3, &["--repair=false"]);
     hosts.shows(1, "stopped on 3 journal is corrupt");
     hosts.shows(1, "(--repair)");
     hosts.kill(3);
-    hosts.run_founder(3, &["--repair"]);
+    hosts.run_founder(3, &[]);
     hosts.shows(0, "101 ok");
 
     hosts.kill(1);
@@ -313,7 +313,7 @@ fn a_wiped_host_gets_its_shard_back_and_a_lost_shard_is_replaced() {
     let file = path(hosts.dir.path(), "file");
     hosts.kill(3);
     fs::remove_dir_all(hosts.data(3)).unwrap();
-    hosts.run_founder(3, &["--repair"]);
+    hosts.run_founder(3, &[]);
     hosts.shows(0, "101 ok");
     hosts.kill(1);
     // Only with the vote of the repaired host is there a quorum.
@@ -334,7 +334,7 @@ fn a_wiped_host_gets_its_shard_back_and_a_lost_shard_is_replaced() {
     hosts.kill(3);
     for id in [1, 3] {
         remove_shard(&hosts.data(id), 1);
-        hosts.run_founder(id, &["--repair"]);
+        hosts.run_founder(id, &[]);
     }
     hosts.shows(1, "restore --replace-shard 1");
     for id in 1..=3 {
@@ -347,7 +347,7 @@ fn a_wiped_host_gets_its_shard_back_and_a_lost_shard_is_replaced() {
         assert!(fail(78, &wrong).contains("holds database 0"));
         let restore = ["restore", &file, "--replace-shard", "1", "--skip", "1000"];
         succeed(&[&restore[..], &settings].concat());
-        hosts.run_founder(id, &["--repair"]);
+        hosts.run_founder(id, &[]);
     }
     hosts.shows(0, "102 ok");
     assert!(number(hosts.host(2), "SELECT 1\nSET b 2\nQUORATE INDEX\n") > fence + 900);

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 
 use crate::cluster::Cluster;
-use crate::process::{ANY, Member, until};
+use crate::process::{ANY, Member, NEW, command, refused, succeed, until};
 use crate::shards::rows;
 
 impl Cluster {
@@ -46,7 +46,7 @@ fn warnings_of_an_orderly_run() -> Vec<String> {
     }
     for id in 1..=4 {
         hosts.running.remove(&id).unwrap().stop();
-        hosts.run_with_seeds(id, &[2, 4], &[metrics[0], metrics[1], "--join-only"]);
+        hosts.run_with_seeds(id, &[2, 4], &metrics);
         hosts.until_members(id, 4);
     }
     hosts.increment();
@@ -85,23 +85,18 @@ fn a_lone_seed_that_has_founded_anew_is_reported_and_the_advice_brings_it_back()
     hosts.agree();
     (2..=3).for_each(|id| hosts.kill(id));
     hosts.wipe(1);
-    hosts.run_with_seeds(1, &[1], &["--join-only"]);
-    until(|| {
-        hosts
-            .field(1, "waits_for")
-            .contains("the members of its cluster")
-    });
-    assert!(hosts.ask(1, "QUORATE FOUND").starts_with('-'));
-
-    hosts.kill(1);
     hosts.run_with_seeds(1, &[1], &[]);
     hosts.until_members(1, 1);
     (2..=3).for_each(|id| hosts.run_with_seeds(id, &[1], &[]));
-    until(|| hosts.ask(1, "QUORATE HEALTH").contains("join-only"));
+    until(|| {
+        hosts
+            .ask(1, "QUORATE HEALTH")
+            .contains("founded a cluster alone")
+    });
     hosts.shows(1, "another history");
 
     hosts.wipe(1);
-    hosts.run_with_seeds(1, &[1], &["--join-only"]);
+    hosts.run_with_seeds(1, &[1], &[]);
     hosts
         .host(1)
         .until("GET n\n", &format!("$1\r\n{count}\r\n"));
@@ -127,4 +122,25 @@ fn a_removed_id_is_reused_only_by_an_empty_directory() {
     hosts
         .host(3)
         .until("GET n\n", &format!("$1\r\n{count}\r\n"));
+}
+
+#[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
+fn a_seed_off_loopback_waits_for_init_also_after_it_has_lost_its_disk() {
+    let mut hosts = Cluster::new();
+    for _ in 0..2 {
+        // Nobody dials the address of a sole seed.
+        hosts.run(1, &["--seeds", "1=db.invalid:1"]);
+        let client = hosts.host(1).client.clone();
+        let advice = "found it with `quorate-kv init`";
+        assert!(hosts.field(1, "waits_for").contains(advice));
+        until(|| hosts.ask(1, "GET n").contains(advice));
+
+        assert_eq!(succeed(&["init", &client]), "the cluster is founded\n");
+        hosts.host(1).until("GET n\n", "$-1\r\n");
+        hosts.increment();
+        let (code, said) = refused(&mut command(NEW, &["init", &client]));
+        assert!(code == 1 && said.contains("its cluster exists"), "{said}");
+        hosts.wipe(1);
+    }
 }

@@ -61,7 +61,8 @@ fn a_wiped_member_is_refused_and_its_place_is_taken_by_a_new_one() {
 
     // Its directory is gone.
     cluster.refused(victim, &["--peers", &founders, "--require-data"]);
-    let (code, said) = refused(&mut cluster.command(victim, &["--peers", &founders]));
+    let unrepaired = ["--peers", &founders, "--repair=false"];
+    let (code, said) = refused(&mut cluster.command(victim, &unrepaired));
     assert_eq!(code, 66, "{said}");
     assert!(said.contains("rejoin under a new id with --join"), "{said}");
 
@@ -252,7 +253,7 @@ fn a_paxos_leader_that_was_stopped_answers_no_old_lease_read() {
 #[test]
 fn the_log_names_the_commands_of_the_server() {
     let cluster = Cluster::new();
-    let mut command = crate::process::member(NEW, 1, &cluster.data(1), &["--repair"]);
+    let mut command = crate::process::member(NEW, 1, &cluster.data(1), &[]);
     command.args([
         "--peer-addr",
         &cluster.peer(1),

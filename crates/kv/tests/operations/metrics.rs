@@ -153,6 +153,8 @@ fn the_page_and_the_json_are_served_with_and_without_a_catalog() {
                 &metrics[id as usize - 1],
                 "--policy",
                 "paxos/pull",
+                // So two of them found the cluster.
+                "--repair=false",
             ],
         )
     };

@@ -170,9 +170,10 @@ impl<T> OpenCopy<T> {
 pub async fn open_copy<S: StateMachine>(
     host: &Host,
     name: &str,
-    log: LogConfig<S>,
+    mut log: LogConfig<S>,
     founds: bool,
 ) -> Result<Node<S>, HostError> {
+    log.is_placed = true;
     if !founds {
         return host.join(name, log).await;
     }

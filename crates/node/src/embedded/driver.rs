@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{Durability, NodeId, Position, ReadLevel};
 use quorate_placement::{
-    Action, CopyId, CopyState, Keeper, Local, LogId, Opening, Order, Settings, Task,
+    Action, CopyId, CopyState, Founding, Keeper, Local, LogId, Opening, Order, Settings, Task,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -211,6 +211,11 @@ impl<P: Program> Driver<P> {
     /// Returns the keeper.
     pub const fn keeper(&self) -> &Keeper {
         &self.keeper
+    }
+
+    /// Calls [`Keeper::order_founding`].
+    pub fn order_founding(&mut self, reserved: &[String]) -> Founding {
+        self.keeper.order_founding(reserved)
     }
 
     /// Returns the catalog that the keeper follows.

@@ -20,18 +20,12 @@ use crate::runtime::any_disk::AnyDisk;
 /// For settings without a method here, fill in a [`NodeConfig`] and convert it with `into`. They
 /// then hold for each log.
 #[must_use]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "each is a setting of its own"
-)]
 pub struct HostConfig {
     /// Settings that hold for each log.
     #[doc(hidden)]
     pub node: NodeConfig,
-    pub(crate) repairs: bool,
     pub(crate) learns_cluster: bool,
     pub(crate) has_seeds: bool,
-    pub(crate) may_found: bool,
     pub(crate) sync_delay: Option<SyncDelay>,
     /// Takes the place of the directory, for the first log.
     pub(crate) disk: Option<AnyDisk>,
@@ -49,10 +43,8 @@ impl HostConfig {
     pub(crate) const fn of(node: NodeConfig) -> Self {
         Self {
             node,
-            repairs: false,
             learns_cluster: false,
             has_seeds: false,
-            may_found: true,
             sync_delay: None,
             disk: None,
             dialer: None,
@@ -75,9 +67,9 @@ impl HostConfig {
     }
 
     /// Lets a log whose data is damaged or outdated get it back from the other hosts, behind the same
-    /// [`Node`](crate::Node). Otherwise it does not open, or it ends. Default: `false`.
+    /// [`Node`](crate::Node). Otherwise it does not open, or it ends. Default: `true`.
     pub const fn repair(mut self, repairs: bool) -> Self {
-        self.repairs = repairs;
+        self.node.repairs = repairs;
         self
     }
 
@@ -96,13 +88,6 @@ impl HostConfig {
     /// Default: `false`.
     pub const fn has_seeds(mut self, has_seeds: bool) -> Self {
         self.has_seeds = has_seeds;
-        self
-    }
-
-    /// Keeps an empty [first log](Host::FIRST_LOG) from founding a cluster, even together with all
-    /// founders. It needs [`Self::repair`] to join one. Default: `false`.
-    pub const fn join_only(mut self, only_joins: bool) -> Self {
-        self.may_found = !only_joins;
         self
     }
 
@@ -161,9 +146,7 @@ impl From<NodeConfig> for HostConfig {
 impl fmt::Debug for HostConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut all = f.debug_struct("HostConfig");
-        all.field("node", &self.node)
-            .field("repairs", &self.repairs)
-            .finish_non_exhaustive()
+        all.field("node", &self.node).finish_non_exhaustive()
     }
 }
 

@@ -39,7 +39,6 @@ pub(super) struct Root {
     pub(super) disk: Option<AnyDisk>,
     pub(super) settings: Settings,
     has_seeds: bool,
-    may_found: bool,
     /// Limit for the snapshots of all logs of the host.
     pub(super) bandwidth: Option<Arc<Bandwidth>>,
     /// Set once the directory has named logs, or is about to.
@@ -59,13 +58,11 @@ impl Root {
                 disk = Some(blocking(move || AnyDisk::of_directory(&dir, delay)).await?);
             }
             let mut settings = node.settings();
-            settings.repairs = config.repairs;
             settings.learns_cluster = config.learns_cluster;
             Ok(Self {
                 disk,
                 settings,
                 has_seeds: config.has_seeds,
-                may_found: config.may_found,
                 bandwidth: Bandwidth::new(node.replica.snapshot_bytes_per_second),
                 has_named: Arc::default(),
             })
@@ -81,10 +78,8 @@ impl Root {
         supervision: Supervision,
     ) -> LogParts {
         let mut settings = config.settings();
-        settings.repairs = self.settings.repairs;
         settings.learns_cluster = self.settings.learns_cluster;
         settings.has_seeds = self.has_seeds;
-        settings.may_found = self.may_found;
         LogParts {
             reserve: LastReserve::Absent,
             free_space: Measurement::default(),

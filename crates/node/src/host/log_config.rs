@@ -25,6 +25,8 @@ pub struct LogConfig<S: StateMachine> {
     #[doc(hidden)]
     pub label: Option<String>,
     pub(super) has_catalog: bool,
+    /// `true` if a keeper decides who founds the log, so that it needs no further order.
+    pub(crate) is_placed: bool,
     /// Part of a full journal that the log may use.
     #[doc(hidden)]
     pub reserve: LastReserve,
@@ -63,15 +65,29 @@ impl<S: StateMachine> LogConfig<S> {
             L::reseed(&mut config, random());
             config
         };
-        Self {
-            program: Program::new::<L>(Box::new(reseeded), empty),
-            supervision: Supervision::Host,
-            changes: Vec::new(),
-            label: None,
-            has_catalog: false,
-            reserve: LastReserve::Absent,
-            first_leader: None,
-        }
+        Self::running(
+            Program::new::<L>(Box::new(reseeded), empty),
+            Supervision::Host,
+        )
+    }
+
+    /// Describes a log that runs alone, with the seed of its config. Unless it `repairs`, it ends at
+    /// any failure.
+    pub(crate) fn alone<L>(
+        config: L::Config,
+        empty: impl Fn() -> S + Send + Sync + 'static,
+        repairs: bool,
+    ) -> Self
+    where
+        L: ReplicatedLog<Config: Clone + Send + Sync> + Send + 'static,
+    {
+        let program = Program::new::<L>(Box::new(move |_, _| config.clone()), Arc::new(empty));
+        let supervision = if repairs {
+            Supervision::Process
+        } else {
+            Supervision::None
+        };
+        Self::running(program, supervision)
     }
 
     /// Describes a log that starts once, with the seed of its config, and ends at any failure.
@@ -82,12 +98,20 @@ impl<S: StateMachine> LogConfig<S> {
         let (config, empty) = (Mutex::new(Some(config)), Mutex::new(Some(empty)));
         let config = move |_, life| lock(&config).take().expect("it starts once")(life);
         let empty = move || lock(&empty).take().expect("it starts once")();
+        Self::running(
+            Program::new::<L>(Box::new(config), Arc::new(empty)),
+            Supervision::None,
+        )
+    }
+
+    fn running(program: Program<S>, supervision: Supervision) -> Self {
         Self {
-            program: Program::new::<L>(Box::new(config), Arc::new(empty)),
-            supervision: Supervision::None,
+            program,
+            supervision,
             changes: Vec::new(),
             label: None,
             has_catalog: false,
+            is_placed: false,
             reserve: LastReserve::Absent,
             first_leader: None,
         }

@@ -72,10 +72,9 @@ pub(crate) const LOGS: &str = "logs";
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let dir = tempfile::tempdir()?;
 /// let id = NodeId(1);
-/// let host = Host::start(HostConfig::new(ClusterId(1), id, dir.path()).repair(true)).await?;
+/// let host = Host::start(HostConfig::new(ClusterId(1), id, dir.path())).await?;
 /// let log = || LogConfig::new::<Raft>(RaftConfig::for_voters(&[id]), Sum::default);
 /// let (orders, visits) = (host.found("orders", log()).await?, host.found("visits", log()).await?);
-/// // A sole founder first listens for 5 s, in case it has only lost its disk.
 /// orders.leadership().wait_for(|it| it.leader.is_some()).await?;
 /// visits.leadership().wait_for(|it| it.leader.is_some()).await?;
 /// assert_eq!(orders.execute(&3).await?.reply, 3);
@@ -111,7 +110,7 @@ impl Host {
     /// Name of the log that a [`Node`] without a host has left in the directory, or would.
     ///
     /// It keeps its own journal and connections, so it needs no migration, and its other members
-    /// may be single nodes. It founds as [`NodeBuilder::repairs`](crate::NodeBuilder::repairs) says.
+    /// may be single nodes.
     pub const FIRST_LOG: &'static str = ".";
 
     /// Largest number of logs on a host.
@@ -197,11 +196,13 @@ impl Host {
 
     /// Opens the log `name`. If the host does not have it, it becomes one of its founders: the voters that `log` names.
     ///
-    /// A name has 1 to 64 of the characters `a-z`, `0-9`, `-` and `_`. This returns at once. The log serves when all founders
-    /// have made this call, or a quorum has and one of them calls [`Node::found`]. If the log runs elsewhere already, this host gets
-    /// its data before it votes. So a program can make the same call at every start.
+    /// A name has 1 to 64 of the characters `a-z`, `0-9`, `-` and `_`. This returns at once.
+    /// The log serves when all founders have made this call, and one of them has called
+    /// [`Node::init`]. Hosts on loopback need no such call. If the log runs elsewhere already, this
+    /// host gets its data before it votes. So a program can make the same call at every start.
     ///
-    /// With [`HostConfig::repair`], a sole founder first listens for 5 s, because the log may have grown before its disk was lost.
+    /// A sole founder that others could call first listens for 5 s, because the log may have grown
+    /// before its disk was lost.
     ///
     /// If a crash cuts this call off, the host either does not have the log, or goes on founding it when it is opened.
     ///

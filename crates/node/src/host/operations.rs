@@ -288,6 +288,7 @@ impl State {
             let claim = self.logs.claim(name)?.closed()?;
             let supervision = log.supervision;
             let has_catalog = log.has_catalog;
+            let is_placed = log.is_placed;
             let reserve = log.reserve;
             let first_leader = log.first_leader;
             let (config, program) = log.apply(lock(&self.config).clone());
@@ -312,6 +313,7 @@ impl State {
             let parts = self.parts(named.clone(), config, absent, supervision);
             let mut parts = parts.await?;
             parts.settings.has_catalog = has_catalog;
+            parts.settings.awaits_init &= !is_placed;
             parts.reserve = reserve;
             parts.leads_first = first_leader == Some(parts.config.id);
             let _permit = self.openings.acquire().await;
@@ -372,7 +374,6 @@ impl State {
     ) -> BoxFuture<'_, Result<LogParts, HostError>> {
         Box::pin(async move {
             let root = self.root()?;
-            let repairs = root.settings.repairs;
             let mut parts = if let Some(name) = name {
                 let shared = self.shared().await?;
                 NamedLog::parts(shared, name, config, self.memory.add_log())
@@ -387,7 +388,6 @@ impl State {
             if supervision == Supervision::Host && !parts.config.is_persistent() {
                 parts.records = Box::new(InMemory);
             }
-            parts.settings.repairs = repairs;
             parts.settings.joins = absent != IfAbsent::Found;
             Ok(parts)
         })

@@ -13,7 +13,7 @@ use quorate_engine::{
 use quorate_journal::JournalError;
 use quorate_transport::{CredentialVerifier, Encounter, Verdict};
 use tokio::sync::watch;
-use tokio::time::{self, sleep_until, timeout};
+use tokio::time::{self, sleep, sleep_until, timeout};
 use tracing::{Instrument, Span};
 
 use crate::error::StopReason;
@@ -29,6 +29,12 @@ use crate::runtime::tasks::{spawn, spawn_blocking};
 const TICK: Duration = Duration::from_millis(100);
 /// Time for which an operator waits for a founding.
 const FOUNDING_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for which [`Node::init`] waits for founders that are starting.
+const FOUNDERS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Order to an [`Admission`] to found its cluster.
+type FoundingOrder =
+    fn(&mut Admission<AnyDisk>, Instant) -> Result<Result<Outcome, FoundingError>, JournalError>;
 
 /// Verifier of the peers of one member.
 pub struct Verifier {
@@ -159,7 +165,7 @@ impl Verifier {
     async fn decide<R: Send + 'static>(
         self: &Arc<Self>,
         connections: &Arc<dyn Connections>,
-        decide: fn(&Self) -> (Verdict, R),
+        decide: impl Fn(&Self) -> (Verdict, R) + Send + Sync + 'static,
     ) -> Option<R> {
         let _permit = match connections.decisions() {
             Some(turns) => turns.acquire().await.ok(),
@@ -183,7 +189,7 @@ impl Verifier {
     async fn decide_in_task<R: Send + 'static>(
         self: &Arc<Self>,
         connections: &Arc<dyn Connections>,
-        decide: fn(&Self) -> (Verdict, R),
+        decide: impl Fn(&Self) -> (Verdict, R) + Send + Sync + 'static,
     ) -> Option<R> {
         let this = Arc::clone(self);
         let connections = Arc::clone(connections);
@@ -250,17 +256,36 @@ impl Verifier {
         }
     }
 
-    /// Orders a founding with a quorum, and waits for it.
-    fn found<'a>(
+    /// Orders a founding once all founders are there, and waits for it.
+    fn init<'a>(
         self: &'a Arc<Self>,
         connections: &'a Arc<dyn Connections>,
     ) -> BoxFuture<'a, Result<(), FoundingError>> {
         Box::pin(async move {
+            let until = time::Instant::now() + FOUNDERS_TIMEOUT;
+            loop {
+                match self.found(connections, Admission::order_init).await {
+                    Err(FoundingError::Missing(_) | FoundingError::Listening)
+                        if time::Instant::now() < until => {}
+                    outcome => return outcome,
+                }
+                sleep(TICK).await;
+            }
+        })
+    }
+
+    /// Orders a founding, and waits for it.
+    fn found<'a>(
+        self: &'a Arc<Self>,
+        connections: &'a Arc<dyn Connections>,
+        order: FoundingOrder,
+    ) -> BoxFuture<'a, Result<(), FoundingError>> {
+        Box::pin(async move {
             let mut status = self.status.subscribe();
-            let ordered = self.decide_in_task(connections, |this| {
+            let ordered = self.decide_in_task(connections, move |this| {
                 let mut ordered = Err(FoundingError::Undecided);
                 let verdict = this.call(|admission, now| {
-                    let outcome = admission.order_founding(now)?;
+                    let outcome = order(admission, now)?;
                     ordered = outcome.clone().map(drop);
                     Ok(outcome.unwrap_or_default())
                 });
@@ -333,9 +358,24 @@ impl<S: StateMachine> Node<S> {
         self.handle.run().verifier.needs_restart()
     }
 
-    /// Founds the cluster with a majority of the founders, although members that
-    /// [repair](crate::NodeBuilder::repairs) wait for all of them. If a quorum of the log is larger
-    /// than a majority, that many founders have to run.
+    /// Founds a new log. Call it once, on one of the founders, which wait for that unless all their
+    /// addresses are on loopback.
+    ///
+    /// All founders have to run on empty directories. It waits up to 10 s for them. Do not call it at
+    /// each start: founders that have lost their disks would then begin the log a second time.
+    ///
+    /// # Errors
+    /// [`FoundingError`], also if the log exists.
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still found the log.
+    pub async fn init(&self) -> Result<(), FoundingError> {
+        let run = self.handle.run();
+        run.verifier.init(&run.connections).await
+    }
+
+    /// Does what [`Self::init`] does, at once, and with a majority of the founders. If a quorum of the
+    /// log is larger than a majority, that many founders have to run.
     ///
     /// Call it only for a new cluster. If an absent founder has data, this founds a second one.
     ///
@@ -346,7 +386,8 @@ impl<S: StateMachine> Node<S> {
     /// A cancelled call goes on, and only its result is lost.
     pub async fn found(&self) -> Result<(), FoundingError> {
         let run = self.handle.run();
-        run.verifier.found(&run.connections).await
+        let order = Admission::order_founding;
+        run.verifier.found(&run.connections, order).await
     }
 }
 

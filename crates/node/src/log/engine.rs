@@ -92,6 +92,8 @@ pub(crate) struct Program<S: StateMachine> {
     pub(crate) machines: Arc<dyn Machines<S>>,
     /// Restores the log. Blocks until everything is read.
     pub(crate) recover: Box<Recover<S>>,
+    /// [`ReplicatedLog::CAN_BE_REPAIRED`] of the protocol.
+    pub(crate) can_be_repaired: bool,
 }
 
 /// Member that has recovered, and is not connected yet.
@@ -120,6 +122,7 @@ impl<S: StateMachine> Program<S> {
         Self {
             machines,
             recover: Box::new(recover),
+            can_be_repaired: L::CAN_BE_REPAIRED,
         }
     }
 }

@@ -221,7 +221,9 @@ impl<S: StateMachine> Supervisor<S> {
                 Err(error) => error,
             };
             let mut failure = LogFailure::new(error.exit_code(), &error);
-            let keep = error.keep();
+            // Only a member that was told to refuse an empty directory gets this error.
+            let is_empty = matches!(error, StartError::Journal(JournalError::Missing));
+            let keep = error.keep().filter(|_| !is_empty);
             match keep.filter(|keep| self.permits(*keep, &mut failure)) {
                 Some(keep) => self.repair(keep, failure).await?,
                 None => {
@@ -238,6 +240,7 @@ impl<S: StateMachine> Supervisor<S> {
     fn permits(&mut self, keep: Keep, failure: &mut LogFailure) -> bool {
         let parts = &self.log.parts;
         parts.supervision != Supervision::None
+            && self.log.program.can_be_repaired
             && is_permitted(self.repairs.permit(parts.clocks.now(), keep), failure)
     }
 

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod crash;
+mod defaults;
 mod disk;
 mod file_check;
 mod founders;

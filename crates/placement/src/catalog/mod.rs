@@ -7,6 +7,7 @@ mod copies;
 mod order;
 mod policy;
 mod read_copies;
+mod reserved;
 mod restore;
 mod spec;
 mod stored;
@@ -128,6 +129,8 @@ pub struct Catalog {
     /// `true` in version 4. Every host then runs 0.2.0 or later, and none can go back.
     #[doc(hidden)]
     pub is_fourth: bool,
+    /// Names of the archived logs that the cluster was founded for, until each is restored or dropped.
+    pub(crate) reserved: Arc<BTreeSet<String>>,
     /// Versions of the kinds of state machine.
     pub(crate) versions: BTreeMap<String, Versions>,
 }
@@ -353,6 +356,7 @@ impl Default for Catalog {
             is_upgraded: false,
             remembers_policies: false,
             is_fourth: false,
+            reserved: Arc::default(),
             versions: BTreeMap::new(),
         }
     }

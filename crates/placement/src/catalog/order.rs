@@ -156,6 +156,10 @@ pub enum Order {
     RememberPolicies,
     /// Puts version 4 in force. Programs that know only version 3 stop at this order.
     UpgradeToFourth,
+    /// Keeps these names for logs that are restored. It has to come before the first host is added.
+    Reserve(Vec<String>),
+    /// Frees a reserved name.
+    Unreserve(String),
 }
 
 impl Order {
@@ -173,7 +177,7 @@ impl Order {
             | Self::Seal { .. }
             | Self::Succeed(..) => 2,
             Self::RememberPolicies => 3,
-            Self::UpgradeToFourth => 4,
+            Self::UpgradeToFourth | Self::Reserve(_) | Self::Unreserve(_) => 4,
             _ => 1,
         }
     }
@@ -295,6 +299,8 @@ impl Catalog {
             Order::Upgrade => self.is_upgraded = true,
             Order::RememberPolicies => self.remember_policies(),
             Order::UpgradeToFourth => self.is_fourth = true,
+            Order::Reserve(names) => self.reserve(names)?,
+            Order::Unreserve(name) => self.unreserve(&name)?,
             Order::WantVersion(kind, version) => self.want_version(kind, version)?,
             Order::SwitchVersion(kind, version) => self.switch_version(&kind, version)?,
             Order::SetPolicy(id, policy) => self.set_policy(id, policy)?,
@@ -423,6 +429,8 @@ impl Catalog {
                 return Err(format!("log {name:?} exists, as {kind:?} with {policy}"));
             }
             return Ok(id);
+        } else if restorer.is_none() && self.is_reserved(&name) {
+            return Err(format!("log {name:?} waits for its restore"));
         }
         self.add_log(name, kind, spec, restorer)
     }

@@ -142,6 +142,7 @@ impl Catalog {
             self.drop_log(former)?;
         }
         self.log(id)?.is_restoring = false;
+        self.on_restored(id);
         Ok(())
     }
 

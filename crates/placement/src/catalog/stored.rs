@@ -5,7 +5,7 @@
 //! a catalog that is not upgraded has exactly the bytes, and the digest, that older programs give it.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_core::{Generation, NodeId, Policy};
@@ -44,16 +44,21 @@ type FormerPolicies = Vec<(LogId, Vec<Policy>)>;
 
 /// Fields that version 4 adds.
 #[derive(Default, Serialize, Deserialize)]
-struct FourthAdditions {}
+struct FourthAdditions {
+    reserved: Arc<BTreeSet<String>>,
+}
 
 impl FourthAdditions {
-    fn of(_catalog: &Catalog) -> Self {
-        Self {}
+    fn of(catalog: &Catalog) -> Self {
+        Self {
+            reserved: Arc::clone(&catalog.reserved),
+        }
     }
 
     /// Returns `None` if the catalog lacks one of the logs.
     fn add_to(self, catalog: &mut Catalog) -> Option<()> {
         catalog.is_fourth = true;
+        catalog.reserved = self.reserved;
         Some(())
     }
 }
@@ -197,6 +202,7 @@ impl<Inherited, Added: Into<Option<Version>>> Stored<'_, Inherited, Added> {
             is_upgraded: false,
             remembers_policies: false,
             is_fourth: false,
+            reserved: Arc::default(),
             versions: BTreeMap::new(),
         };
         let (second, third, fourth) = match version {

@@ -1,4 +1,4 @@
-//! Founding of a cluster by its seeds, and the way of an empty host into one that exists.
+//! The way of an empty host into its cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub(super) struct Joining {
     /// `true` once a host with a cluster was heard. This one founds none in this run then.
     pub(super) knows_of_a_cluster: bool,
     /// `true` if this host has begun to found the cluster in this run.
-    founds: bool,
+    pub(super) founds: bool,
     /// Voters of the catalog, as a member has named them to this host.
     pub(super) invitation: Option<BTreeMap<NodeId, String>>,
     /// Member that has last called this host removed. A sole seed knows no other to ask for its id.
@@ -48,11 +48,19 @@ impl Keeper {
     pub(super) fn join(&mut self, local: &Local) {
         let (own, now) = (local.copies.get(&CopyId::CATALOG), self.now());
         (self.joining.outsiders).retain(|_, (at, _)| now.since(*at) < SILENCE);
-        let waits_for = self.explain_wait();
+        let waits_for = self.explain_wait(local);
         let is_refused = self.cluster.is_none()
             && self.joining.invitation.is_none()
             && self.joining.refusal.is_some();
-        let usual = if is_refused { 2 * LISTENING } else { STARTING };
+        let needs_operator = matches!(
+            waits_for,
+            Some(Cause::AwaitsInit(_) | Cause::AwaitsRestore(_) | Cause::AwaitsArchive { .. })
+        );
+        let usual = if is_refused || needs_operator {
+            2 * LISTENING
+        } else {
+            STARTING
+        };
         if let Some(cause) = &waits_for
             && waits_for != self.joining.logged
             && now.since(self.began) >= usual
@@ -81,7 +89,7 @@ impl Keeper {
             Some(voters) if voters.keys().any(|it| *it != id) => {
                 (voters.keys().copied().collect(), false)
             }
-            _ if self.may_found() => (seeds.collect(), true),
+            _ if self.may_found(local) => (seeds.collect(), true),
             _ => return,
         };
         self.joining.founds |= founds;
@@ -95,29 +103,6 @@ impl Keeper {
             has_catalog: true,
         };
         self.open(CopyId::CATALOG, own, opening);
-    }
-
-    /// Returns the hosts with which this one would found a cluster: none, or all its seeds.
-    pub(super) fn founders(&self) -> Vec<NodeId> {
-        let seeds = &self.settings.seeds;
-        let is_new = self.cluster.is_none() && !self.joining.knows_of_a_cluster;
-        let founds = is_new && seeds.contains_key(&self.id()) && !self.settings.only_joins;
-        seeds.keys().copied().filter(|_| founds).collect()
-    }
-
-    /// Returns the seeds that are silent, or would not found a cluster with the same seeds.
-    fn missing_seeds(&self) -> Vec<NodeId> {
-        let mut seeds = self.founders();
-        let all = seeds.clone();
-        let agrees = |id| self.heard.report(id).is_some_and(|it| it.founders == all);
-        seeds.retain(|id| *id != self.id() && !agrees(*id));
-        seeds
-    }
-
-    /// Seeds may have lost their disks, so they give the hosts of a cluster time to call them.
-    fn may_found(&self) -> bool {
-        let has_listened = self.now().since(self.began) >= LISTENING || self.settings.is_for_tests;
-        has_listened && !self.founders().is_empty() && self.missing_seeds().is_empty()
     }
 
     /// Returns `true` once this host would have heard of a later catalog: it has listened for long
@@ -140,7 +125,7 @@ impl Keeper {
         later.map(|(_, host)| host)
     }
 
-    fn explain_wait(&self) -> Option<Cause> {
+    fn explain_wait(&self, local: &Local) -> Option<Cause> {
         let host = self.id();
         Some(if self.is_confirmed() {
             return None;
@@ -151,13 +136,8 @@ impl Keeper {
         } else if let Some(why) = self.joining.refusal.clone() {
             let address = None;
             Cause::NotAdded { host, address, why }
-        } else if let Some(&seed) = self.missing_seeds().first() {
-            Cause::AwaitsSeed { host, seed }
         } else {
-            Cause::AwaitsCall {
-                host,
-                only_joins: self.settings.only_joins,
-            }
+            self.explain_no_founding(local)
         })
     }
 

@@ -4,7 +4,8 @@
 //! |---|---|
 //! | `round.rs` | which copies a turn looks at |
 //! | `kept.rs` | what the keeper remembers about a copy |
-//! | `joining.rs` | who founds the cluster, and who may join it |
+//! | `founding.rs` | whether the seeds found a cluster |
+//! | `joining.rs` | when the catalog is opened, and who may join the cluster |
 //! | `refusals.rs` | which hosts belong to another cluster, or are too old |
 //! | `copies.rs` | which copies are opened, serve, and are deleted |
 //! | `leader.rs`, `members.rs` | the steps by which a leader moves its log |
@@ -21,6 +22,7 @@
 mod copies;
 mod disk;
 mod follower;
+mod founding;
 mod joining;
 mod judgement;
 mod kept;
@@ -46,6 +48,8 @@ use quorate_core::{Configuration, Instant, NodeId, Position, Timestamp};
 use quorate_replica::Clock;
 
 use self::disk::DiskWatch;
+pub use self::founding::Founding;
+use self::founding::FoundingOrder;
 use self::joining::Joining;
 use self::judgement::Judgement;
 use self::kept::Kept;
@@ -107,6 +111,7 @@ pub struct Keeper {
     /// Serial number of the stored catalog.
     saved: u64,
     joining: Joining,
+    founding_order: Option<FoundingOrder>,
     refusals: Refusals,
     disk: DiskWatch,
     copies: BTreeMap<CopyId, Kept>,
@@ -171,6 +176,7 @@ impl Keeper {
             needs_read: now,
             pending: Pending::default(),
             joining: Joining::default(),
+            founding_order: None,
             refusals: Refusals::default(),
             disk: DiskWatch::default(),
             copies: BTreeMap::new(),
@@ -227,6 +233,7 @@ impl Keeper {
                 self.plan(own);
             }
             self.relieve_planner(own);
+            self.reserve_names();
             self.ask_catalog(own);
         }
         self.orders.clear();

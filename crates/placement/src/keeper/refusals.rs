@@ -17,8 +17,8 @@ use crate::view::{Cause, Hosts, Level, Subject};
 const REPORTED_MAX: usize = 8;
 
 const SUPERSEDED: &str = "this host has founded a cluster alone, but its former cluster still \
-    counts on it, so its logs do not serve: start it on an empty directory, with \
-    the setting join-only. To keep its data, first stop the other hosts and make a backup";
+    counts on it, so its logs do not serve: start it on an empty directory while the other \
+    hosts run. To keep its data, first stop the other hosts and make a backup";
 
 /// Host of another cluster that was heard within [`SILENCE`].
 #[derive(Debug)]

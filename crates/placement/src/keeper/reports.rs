@@ -67,6 +67,9 @@ impl Keeper {
                 self.on_report(now, number, &theirs, false);
             }
             Some(Message::Call(call)) => self.on_call(from, call),
+            Some(Message::Found(run, reserved)) if run == self.sent.run => {
+                self.on_order_to_found(now, from, reserved);
+            }
             Some(Message::Later(serial, copies)) => {
                 let is_member = self
                     .heard
@@ -76,7 +79,10 @@ impl Keeper {
                     self.later = Some((serial, copies));
                 }
             }
-            Some(Message::Report(..) | Message::Relay(..) | Message::Refusal(_)) | None => {}
+            Some(
+                Message::Report(..) | Message::Relay(..) | Message::Refusal(_) | Message::Found(..),
+            )
+            | None => {}
         }
     }
 

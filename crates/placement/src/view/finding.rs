@@ -206,9 +206,16 @@ pub enum Cause {
         host: NodeId,
         seed: NodeId,
     },
-    AwaitsCall {
+    AwaitsCall(NodeId),
+    AwaitsInit(NodeId),
+    AwaitsRestore(NodeId),
+    AwaitsArchive {
         host: NodeId,
-        only_joins: bool,
+        why: String,
+    },
+    Reserved {
+        count: usize,
+        first: String,
     },
     OutdatedProgram {
         kind: String,

@@ -175,6 +175,7 @@ impl View<'_> {
         let problems = Hosts::some(self.too_old.clone())
             .map(Cause::OlderRelease)
             .into_iter()
+            .chain(self.catalog.unrestored())
             .chain(self.refusals())
             .chain(self.outdated_programs());
         all.extend(problems.map(|cause| self.finding(Subject::Cluster, cause, Level::Degraded)));

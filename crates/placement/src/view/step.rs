@@ -63,6 +63,12 @@ pub enum Step {
     },
 
     // Orders.
+    /// Founds the cluster, if it is new.
+    Init,
+    /// Restores all logs from the archive into a new cluster, if the former one is lost.
+    RestoreAll,
+    /// Repeats the restore of all logs, or drops the logs that it lacks.
+    FinishRestore,
     /// Lets a host join.
     Admit {
         /// Its id.
@@ -201,6 +207,9 @@ impl Step {
                 "keep the directory of host {later}, and open its page. If the catalog serves there, \
                  and host {host} runs on an older copy of a disk, give host {host} a new directory"
             ),
+            Self::Init => "if the cluster is new, found it".to_owned(),
+            Self::RestoreAll => RESTORE_ALL.to_owned(),
+            Self::FinishRestore => FINISH_RESTORE.to_owned(),
             Self::Admit { host, .. } => format!("remove that cause, or stop host {host}"),
             Self::Drain(host) => format!("drain host {host} if it is dead"),
             Self::Undrain(host) => format!("undrain host {host}"),
@@ -238,6 +247,9 @@ impl Step {
     }
 }
 
+const RESTORE_ALL: &str =
+    "start the other hosts of that cluster. If all their disks are lost, restore all logs";
+const FINISH_RESTORE: &str = "if that restore has ended, repeat it, or drop the logs that it lacks";
 const RAISE_COPIES: &str = "unless that is intended, set the number of copies to 3";
 const SWITCH: &str =
     "switch to that version once you trust the release. Afterwards, no host can go back";

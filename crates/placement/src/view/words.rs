@@ -335,12 +335,21 @@ table! {
     Self::AwaitsSeed { host, seed } => "empty_host",
         "host {host} is empty, and waits for seed {seed} to start with the same seeds",
         steps: [Step::Start(only(*seed))];
-    Self::AwaitsCall { host, only_joins: true } => "empty_host",
+    Self::AwaitsCall(host) => "empty_host",
         "host {host} is empty, and waits for a call from its cluster",
-        by_hand: "start that cluster. To found a new one, start the seeds without the setting join-only";
-    Self::AwaitsCall { host, .. } => "empty_host",
-        "host {host} is empty, and waits for a call from its cluster",
-        by_hand: "if that lasts, check the seeds and the links of host {host}";
+        by_hand: "if that lasts, check the seeds and the links of host {host}, and read the status of a seed";
+    Self::AwaitsInit(host) => "empty_host",
+        "host {host} is empty, and waits for a call from its cluster, or for the order to found one",
+        steps: [Step::Init], by_hand: "start the other hosts of its cluster, and check their links";
+    Self::AwaitsRestore(host) => "empty_host",
+        "host {host} is empty, and founds no cluster by itself, because its archive has the logs of one",
+        steps: [Step::RestoreAll];
+    Self::AwaitsArchive { host, why } => "empty_host",
+        "host {host} is empty, and cannot tell whether its archive has the logs of a cluster: {why}",
+        by_hand: "if that lasts, check the store of the archive";
+    Self::Reserved { count, first } => "restoring",
+        "the restore of all logs is incomplete: it lacks {count} of them, such as {first:?}",
+        steps: [Step::FinishRestore];
     Self::OutdatedProgram { kind, version, hosts } => "outdated_program",
         "version {version} of {kind:?} is in force",
         by_hand: "install it on {hosts}";

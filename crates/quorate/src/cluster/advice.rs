@@ -10,6 +10,11 @@ impl Wording for Calls {
     fn step(&self, step: &Step) -> Option<String> {
         let plain = step.plain_words();
         Some(match step {
+            Step::Init => format!("{plain} with `Cluster::init`"),
+            Step::RestoreAll => format!(
+                "{plain} with `Cluster::restore_all`. To begin without them, call \
+                 `Cluster::init_new`"
+            ),
             Step::Verify => {
                 format!("{plain}, and `Archive::verify` names the moments that are left")
             }

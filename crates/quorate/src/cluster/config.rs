@@ -39,6 +39,10 @@ pub struct ClusterConfig {
     /// Settings with which this host calls the others.
     pub(super) client: ClientConfig,
     listen_on: Option<IpAddr>,
+    /// Set by tests. Otherwise the addresses decide whether an empty seed waits for an order.
+    pub(crate) awaits_init: Option<bool>,
+    /// `true` if a test says that the cluster is new, whatever its archive holds.
+    pub(crate) is_new: bool,
     #[cfg(feature = "archive")]
     pub(super) archive: Option<super::archive::Archive>,
 }
@@ -47,8 +51,9 @@ impl ClusterConfig {
     /// Creates the config of host `id`, which writes to `dir`.
     ///
     /// The `seeds` are hosts with their addresses for other hosts, `host:port`. They found the
-    /// cluster once all of them run, are empty and name the same seeds. For a host that joins,
-    /// they may be any present hosts. For a host with data, they are only addresses to call.
+    /// cluster at [`Cluster::init`](crate::Cluster::init), or by themselves if all addresses are on
+    /// loopback. For a host that joins, they may be any present hosts. For a host with data, they
+    /// are only addresses to call.
     pub fn new(
         id: NodeId,
         dir: impl Into<PathBuf>,
@@ -57,9 +62,7 @@ impl ClusterConfig {
         let seeds = seeds.into_iter().map(|(id, address)| (id, address.into()));
         let seeds: BTreeMap<_, String> = seeds.collect();
         let record = HostRecord::at(seeds.get(&id).map_or(NO_ADDRESS, String::as_str));
-        let mut host = HostConfig::new(CLUSTER, id, dir)
-            .peers(seeds.clone())
-            .repair(true);
+        let mut host = HostConfig::new(CLUSTER, id, dir).peers(seeds.clone());
         // All hosts may call one that is empty, and as many may wait to be added.
         host.node.links.strangers_max = 2 * Catalog::HOSTS_MAX;
         let mut settings = Settings::new(id, record, seeds);
@@ -74,6 +77,8 @@ impl ClusterConfig {
             port: PortConfig::default(),
             client: ClusterClient::config::<String>([]),
             listen_on: None,
+            awaits_init: None,
+            is_new: false,
             #[cfg(feature = "archive")]
             archive: None,
         }
@@ -202,15 +207,6 @@ impl ClusterConfig {
         self
     }
 
-    /// Lets an empty host only join a cluster, and never found one. Default: `false`.
-    ///
-    /// Set it on all hosts once the cluster exists. Otherwise, seeds that have all lost their disks
-    /// found a second cluster unless another host reaches them within 5 s.
-    pub const fn join_only(mut self, only_joins: bool) -> Self {
-        self.settings.only_joins = only_joins;
-        self
-    }
-
     /// Lets an empty host join although its id was removed, once no log lists that id. It needs
     /// what any new host needs. A removed host on its old directory still ends. Default: `false`.
     pub const fn reuse_id(mut self, reuses: bool) -> Self {
@@ -295,6 +291,8 @@ impl ClusterConfig {
             self.host.node.advertise.clone_from(&record.address);
         }
         let address = listen(&record.client_address);
+        self.host.node.client_listen.clone_from(&address);
+        self.settings.awaits_init = self.awaits_init.unwrap_or(self.host.node.awaits_init());
         let bound = bind_again(&address, former_port).await;
         let (port, listener) = bound.map_err(|source| {
             StartError::Bind(quorate_transport::BindError::Listen { address, source })

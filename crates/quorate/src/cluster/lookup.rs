@@ -64,7 +64,7 @@ impl Cluster {
             let mut has_created = false;
             loop {
                 // A log that exists is also found while the catalog has no quorum.
-                let id = match self.look_up(name, until).await? {
+                let id = match self.look_up_unreserved(name, until).await? {
                     Some((id, log)) if fits(&log) => id,
                     _ => {
                         self.check_read_copies(&spec).await?;
@@ -132,7 +132,8 @@ impl Cluster {
             }
             let until = self.deadline();
             loop {
-                let (id, log) = self.find(name).await?;
+                let found = self.look_up_unreserved(name, self.deadline()).await?;
+                let (id, log) = found.ok_or_else(|| ClusterError::NotFound(name.to_owned()))?;
                 kinds.check(name, &log.kind, machine)?;
                 match self.members(name, id, Some(self.deadline())).await {
                     Err(ClusterError::NotFound(_)) if self.is_replaced(name, id, until).await? => {}
@@ -187,7 +188,7 @@ impl Cluster {
         id: LogId,
         until: Instant,
     ) -> Result<bool, ClusterError> {
-        let found = self.look_up(name, until).await?;
+        let found = self.look_up_unreserved(name, until).await?;
         Ok(found.is_some_and(|(present, _)| present > id))
     }
 

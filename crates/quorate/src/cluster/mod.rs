@@ -14,6 +14,7 @@ mod builds;
 mod config;
 mod error;
 mod factory;
+mod founding;
 #[cfg(feature = "metrics")]
 mod http;
 mod kind;
@@ -111,8 +112,9 @@ struct Handle {
 }
 
 impl Cluster {
-    /// Locks the directory, opens both ports, and returns. The host then founds the cluster, joins
-    /// it, or opens its logs again, and repairs them if needed.
+    /// Locks the directory, opens both ports, and returns. The host then joins the cluster, or opens
+    /// its logs again, and repairs them if needed. A new cluster waits for [`Self::init`], unless it
+    /// is on loopback.
     ///
     /// Must be called within a tokio runtime with time and I/O enabled. Give it several threads.
     ///
@@ -158,6 +160,8 @@ impl Cluster {
         };
         let driver = Driver::new(host.clone(), config.settings, program).await;
         let driver = or_stop(&host, driver).await?;
+        #[cfg(feature = "archive")]
+        let driver = archive::watch_while_empty(driver, config.is_new);
         let front = Arc::new(Front {
             id,
             view: views,

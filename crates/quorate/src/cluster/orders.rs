@@ -32,6 +32,9 @@ impl Cluster {
     /// # Cancel safety
     /// A cancelled call may still be carried out. Look at the health before you repeat it.
     pub async fn drop(&self, name: &str) -> Result<(), ClusterError> {
+        if self.drop_reservation(name).await? {
+            return Ok(());
+        }
         let found = self.find(name).await?;
         #[cfg(feature = "archive")]
         self.archive_before_drop(name).await;

@@ -56,6 +56,8 @@ fn counted_logs(driver: &Driver<Typed>, own: NodeId) -> Result<Logs, String> {
             .any(|host| host.id == own && host.is_stopping)
     {
         return Err("this host is stopping".to_owned());
+    } else if let Some(why) = keeper.why_empty() {
+        return Err(why);
     } else if !keeper.is_confirmed() && view.catalog.serves {
         // An older catalog may lack some of its logs.
         return Err("this host has not read the latest catalog yet".to_owned());

@@ -126,7 +126,8 @@ impl TestCluster {
         let mut timing = DEFAULT_TIMING;
         timing.election_timeout /= if id == 1 { 3 } else { 1 };
         config.catalog_timing = Some(timing);
-        config.settings.only_joins = self.running.values().any(|host| host.catalog().serial > 0);
+        config.awaits_init = Some(self.running.values().any(|host| host.catalog().serial > 0));
+        config.is_new = true;
         let host = Cluster::start(config).await?;
         Ok(self.running.entry(id).or_insert(host))
     }

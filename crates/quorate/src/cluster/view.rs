@@ -266,7 +266,8 @@ impl Front {
                 };
                 match serving {
                     Some(named) => named,
-                    None => self.find(&name).await?,
+                    None => (self.find(&name).await)
+                        .filter(|(catalog, id)| id.is_some() || !catalog.withholds(&name))?,
                 }
             }
             Lookup::Log(theirs, target) => {

@@ -127,9 +127,17 @@ impl Simulation {
                 .push(program::client_address(id));
             self.add(id, seeds.clone(), program.clone());
         }
-        if present == 0 {
+        if present == 0 && !self.record.awaits_init.get() {
+            self.record.is_first_founding.set(true);
             self.settle();
+            self.record.is_first_founding.set(false);
         }
+    }
+
+    /// Lets the hosts that start from now on wait for [`Cluster::init`], as on a real network.
+    /// Otherwise they behave as on loopback. After this call, [`Self::start`] founds no cluster.
+    pub fn require_init(&mut self) {
+        self.record.awaits_init.set(true);
     }
 
     /// Runs `program` on a further machine, with the settings for [`ClusterClient::connect_with`].

@@ -140,6 +140,8 @@ impl SimulatedHost {
             .listen_on(Ipv4Addr::UNSPECIFIED.into())
             .cluster_name("simulation");
         let mut config = configure(config);
+        config.awaits_init = Some(self.0.process.record.awaits_init.get());
+        config.is_new = self.0.process.record.is_first_founding.get();
         if !self.0.process.record.has_usual_sizes.get() {
             config.host.node.replica.snapshot_every_bytes = 2048 << self.random(4);
         }

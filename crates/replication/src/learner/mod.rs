@@ -320,6 +320,7 @@ impl<L: ReplicatedLog> ReplicatedLog for Learner<L> {
     type Message = Frame<L::Message>;
     type Record = LearnedRecord;
     const ELECTS: bool = L::ELECTS;
+    const CAN_BE_REPAIRED: bool = L::CAN_BE_REPAIRED;
 
     fn within(mut config: LearnerConfig, budget: &ByteBudget) -> LearnerConfig {
         config.log_bytes_max = budget.log;

@@ -71,6 +71,7 @@ impl<L: ReplicatedLog> ReplicatedLog for MemberLog<L> {
     type Message = Frame<L::Message>;
     type Record = MemberRecord<L::Record>;
     const ELECTS: bool = L::ELECTS;
+    const CAN_BE_REPAIRED: bool = L::CAN_BE_REPAIRED;
 
     fn within(config: Self::Config, budget: &ByteBudget) -> Self::Config {
         match config {

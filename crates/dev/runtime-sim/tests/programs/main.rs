@@ -10,6 +10,7 @@ mod founders;
 mod full_disks;
 mod gray;
 mod hosts;
+mod init;
 #[path = "../../../../jobs/src"]
 mod jobs {
     mod outbox;

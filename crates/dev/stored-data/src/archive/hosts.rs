@@ -107,8 +107,7 @@ pub(super) async fn start(
         );
         let config = config
             .client_address(format!("127.0.0.1:{}", 25300 + id.0))
-            .zone(zone)
-            .join_only(true);
+            .zone(zone);
         let config = config
             .election_timeout(Duration::from_millis(1500))
             .archive(archive.clone());

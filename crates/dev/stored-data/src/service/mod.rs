@@ -47,8 +47,7 @@ async fn start(dir: &Path) -> Result<Vec<Cluster>> {
         let config = config
             .address(address(id))
             .client_address(format!("127.0.0.1:{}", 25100 + id.0))
-            .zone(zone)
-            .join_only(true);
+            .zone(zone);
         hosts.push(Cluster::start(with_machines(config)).await?);
     }
     for host in &hosts {

@@ -84,6 +84,7 @@ impl<'a, M: Member> LogCommand<'a, M> {
                 let order = order::parse_direct(rest, &member.peers())?;
                 member.direct(order).map_or_else(failure, |()| Answer::OK)
             }
+            (b"init", []) => order::founded(member.init().await),
             (b"found", []) => order::founded(member.found().await),
             (b"promote", _) => {
                 let order = order::parse_promote(rest)?;

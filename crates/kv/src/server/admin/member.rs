@@ -45,6 +45,12 @@ pub(crate) trait Admin {
     /// Changes the replication mode of links.
     fn direct(&self, order: DirectOrder) -> Result<(), RequestError>;
 
+    /// Returns what the member waits for, while it has no history.
+    fn why_empty(&self) -> Option<String>;
+
+    /// Founds the cluster with all its founders.
+    fn init(&self) -> impl Future<Output = Result<(), FoundingError>> + Send;
+
     /// Founds the cluster with a majority of its founders.
     fn found(&self) -> impl Future<Output = Result<(), FoundingError>> + Send;
 
@@ -108,6 +114,14 @@ impl Admin for Backing {
 
     fn direct(&self, order: DirectOrder) -> Result<(), RequestError> {
         self.node.set_replication_mode(order.peer, order.direction)
+    }
+
+    fn why_empty(&self) -> Option<String> {
+        super::status::history(&self.node).waits_for
+    }
+
+    async fn init(&self) -> Result<(), FoundingError> {
+        self.node.init().await
     }
 
     async fn found(&self) -> Result<(), FoundingError> {

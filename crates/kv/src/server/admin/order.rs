@@ -62,11 +62,15 @@ pub(crate) fn parse_promote(words: &[Bytes]) -> Result<PromoteOrder, Answer> {
     Ok(order)
 }
 
-/// Returns the answer to `QUORATE FOUND`.
+/// Returns the answer to `QUORATE INIT` or `QUORATE FOUND`.
 pub(crate) fn founded(outcome: Result<(), FoundingError>) -> Answer {
     match outcome {
         Ok(()) => Answer::OK,
-        Err(error @ FoundingError::NoMajority) => Answer::Error(format!("TRYAGAIN {error}")),
+        Err(
+            error @ (FoundingError::NoMajority
+            | FoundingError::Missing(_)
+            | FoundingError::Listening),
+        ) => Answer::Error(format!("TRYAGAIN {error}")),
         Err(error @ FoundingError::Undecided) => Answer::Error(format!("UNDECIDED {error}")),
         Err(error) => Answer::err(crate::config::with_flags(&error.to_string())),
     }

@@ -25,8 +25,8 @@ pub struct ClusterOptions {
     pub seeds: BTreeMap<NodeId, String>,
     /// `true` if this host has joined the seeds, and is none of them.
     pub joins: bool,
-    /// `true` if this host founds no cluster. Its `HostConfig` has to say the same. Default: `false`.
-    pub only_joins: bool,
+    /// `true` if its first log is founded only by an order. Default: `false`.
+    pub awaits_init: bool,
     /// `true` if this host may join under a removed id while it is empty. Default: `false`.
     pub reuses_id: bool,
     /// `true` if a cluster without a catalog gets one at once, and manages itself. Default: `false`.
@@ -52,7 +52,7 @@ impl Default for ClusterOptions {
         Self {
             seeds: BTreeMap::new(),
             joins: false,
-            only_joins: false,
+            awaits_init: false,
             reuses_id: false,
             manages: false,
             is_redis_cluster: false,
@@ -95,7 +95,7 @@ impl ClusterOptions {
         let is_local = listening.is_ok_and(|it| it.ip().is_loopback());
         settings.trusts_peers = self.has_certificates || (is_local && self.name.is_none());
         (settings.cluster_name, settings.replace_after) = (self.name.clone(), self.replace_after);
-        settings.only_joins = self.only_joins;
+        settings.awaits_init = self.awaits_init;
         settings.reuses_id = self.reuses_id;
         settings.kinds.insert(ClusterCatalog::KIND.to_owned());
         // An empty first log listens by itself.

@@ -319,7 +319,14 @@ impl<M: Member> Connection<M> {
 
     /// Returns the step for such a request.
     fn reject(&self, id: ShardId, slot: u16, mode: Mode) -> Step {
-        let refusal = self.routing.refusal(id, slot, mode.is_stopping);
+        let mut refusal = self.routing.refusal(id, slot, mode.is_stopping);
+        if let Answer::Error(text) = &mut refusal
+            && !text.starts_with("MOVED")
+            && let Some(why) = self.routing.router.first.member.why_empty()
+        {
+            // An error ends at its first line break.
+            *text = format!("{text}. This member has no vote: {why}").replace(['\r', '\n'], " ");
+        }
         // Cluster clients need the connection for the other shards.
         if self.routing.is_cluster() {
             Step::Answer(refusal)

@@ -250,6 +250,14 @@ impl Admin for Fake {
         state.failures.pop_front().map_or(Ok(()), Err)
     }
 
+    fn why_empty(&self) -> Option<String> {
+        None
+    }
+
+    async fn init(&self) -> Result<(), FoundingError> {
+        Err(FoundingError::NotEmpty)
+    }
+
     async fn found(&self) -> Result<(), FoundingError> {
         Err(FoundingError::NotEmpty)
     }

@@ -46,6 +46,10 @@ pub struct Record {
     pub messages: Cell<u64>,
     /// `true` if segments and snapshots have the sizes that users get. Small ones reach more cases.
     pub has_usual_sizes: Cell<bool>,
+    /// `true` if empty hosts wait for an order to found their cluster.
+    pub awaits_init: Cell<bool>,
+    /// `true` while the first hosts found their cluster, whatever their archive holds.
+    pub is_first_founding: Cell<bool>,
     /// Reason for each repair so far.
     pub repairs: RefCell<Vec<String>>,
     pub(super) replies: RefCell<Replies>,

@@ -160,6 +160,7 @@ async fn a_program_supplies_the_connections() {
         }
     }
     for log in 0..2 {
+        logs[log].init().await.unwrap();
         let written = increment_surely(&logs[log], "x").await.reply;
         assert_eq!(count(&logs[log + 4], "x").await, written);
     }
@@ -318,7 +319,7 @@ async fn a_log_whose_members_have_changed_is_founded_again_only_after_its_mark_i
     };
     hosts.stop_host(ONE).await;
     // Without repairs, a sole founder does not listen first.
-    let mut host = Host::start(hosts.config(ONE)).await.unwrap();
+    let mut host = Host::start(hosts.config(ONE).repair(false)).await.unwrap();
     for name in logs {
         let log = host.found(name, config(name)).await.unwrap();
         increment_surely(&log, "x").await;

@@ -62,7 +62,7 @@ impl Hosts {
     }
 
     async fn start_host(&mut self, id: NodeId, logs: &[&str]) {
-        let host = Host::start(self.config(id).repair(true)).await.unwrap();
+        let host = Host::start(self.config(id)).await.unwrap();
         for other in self.running.values() {
             other.set_peer(id, host.address());
         }

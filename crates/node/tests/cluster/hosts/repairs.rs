@@ -32,7 +32,9 @@ async fn a_damaged_journal_stops_a_host_unless_it_repairs_each_log() {
         4096 + 50,
     );
 
-    assert!(message(Host::start(hosts.config(HURT)).await).contains("corrupt: _shared."));
+    assert!(
+        message(Host::start(hosts.config(HURT).repair(false)).await).contains("corrupt: _shared.")
+    );
     hosts.start_host(HURT, &["a", "b"]).await;
     for (name, written) in ["a", "b"].into_iter().zip(written) {
         assert_eq!(count(&hosts.log(HURT, name), "x").await, written);
@@ -71,7 +73,7 @@ async fn a_lost_journal_is_noticed_and_the_only_voter_is_not_repaired() {
     hosts.stop_host(HURT).await;
     let logs = hosts.dir(HURT).join("logs");
     flip(&logs.join("_shared.0000000000000001.segment"), 4096 + 50);
-    let refused = message(Host::start(hosts.config(HURT).repair(true)).await);
+    let refused = message(Host::start(hosts.config(HURT)).await);
     assert!(refused.contains("the only voter of log alone"), "{refused}");
 
     for file in fs::read_dir(&logs).unwrap().map(|file| file.unwrap()) {
@@ -273,7 +275,7 @@ async fn a_process_can_stop_although_the_repair_of_its_first_log_takes_long() {
         Counters::default()
     };
     let log = LogConfig::new::<Raft>(RaftConfig::for_voters(&VOTERS), empty);
-    let started = Host::start_with_first_log(hosts.config(HURT).repair(true), log);
+    let started = Host::start_with_first_log(hosts.config(HURT), log);
     let (host, first) = started.await.unwrap();
     for other in hosts.running.values() {
         other.set_peer(HURT, host.address());

@@ -1,7 +1,7 @@
-//! Hosts that are refused, only join, or ask for a removed id.
+//! Hosts that found a cluster, are refused, or ask for a removed id.
 
 use super::*;
-use crate::HostState;
+use crate::{ArchiveContent, HostState};
 
 /// Returns the keeper of an empty host 1, which is its only seed.
 fn empty(edit: impl FnOnce(&mut Settings)) -> Keeper {
@@ -11,17 +11,49 @@ fn empty(edit: impl FnOnce(&mut Settings)) -> Keeper {
     Keeper::new(settings, Instant::ZERO, 1, None)
 }
 
+/// Takes a turn so many seconds after the start. Returns `true` if that opens the catalog.
+fn opens_catalog(keeper: &mut Keeper, seconds: u64, local: &Local) -> bool {
+    let now = Instant::ZERO + Duration::from_secs(seconds);
+    let wall = Timestamp::ZERO;
+    let actions = keeper.turn(Clock { now, wall }, local);
+    (actions.iter()).any(|action| matches!(action, Action::Copy(..)))
+}
+
 #[test]
-fn a_seed_that_only_joins_founds_nothing() {
-    for only_joins in [false, true] {
-        let now = Instant::ZERO + 10 * LISTENING;
-        let wall = Timestamp::ZERO;
-        let mut keeper = empty(|settings| settings.only_joins = only_joins);
-        let actions = keeper.turn(Clock { now, wall }, &Local::default());
-        let opens = actions
-            .iter()
-            .any(|action| matches!(action, Action::Copy(..)));
-        assert_eq!(opens, !only_joins);
+fn a_seed_founds_by_itself_only_if_it_may_and_its_archive_is_empty() {
+    for (awaits_init, archive, needs_order) in [
+        (false, ArchiveContent::Nothing, false),
+        (true, ArchiveContent::Nothing, true),
+        (false, ArchiveContent::Cluster, true),
+        (false, ArchiveContent::Unknown(String::new()), true),
+    ] {
+        let mut keeper = empty(|settings| settings.awaits_init = awaits_init);
+        let local = Local {
+            archive,
+            ..Local::default()
+        };
+        assert_eq!(keeper.order_founding(&[]), Founding::Listening);
+        assert_eq!(opens_catalog(&mut keeper, 60, &local), !needs_order);
+        assert_eq!(keeper.order_founding(&[]), Founding::Ordered);
+        assert_eq!(opens_catalog(&mut keeper, 61, &local), needs_order);
+    }
+}
+
+#[test]
+fn an_order_to_found_counts_only_from_a_seed_for_this_run_and_for_a_moment() {
+    for (from, run, seconds, counts) in [
+        (1, 1, 61, true),
+        (2, 1, 61, false),
+        (1, 2, 61, false),
+        (1, 1, 70, false),
+    ] {
+        let mut keeper = empty(|settings| settings.awaits_init = true);
+        let now = Instant::ZERO + Duration::from_secs(60);
+        keeper.receive(now, NodeId(from), &Message::Found(run, Vec::new()).encode());
+        assert_eq!(
+            opens_catalog(&mut keeper, seconds, &Local::default()),
+            counts
+        );
     }
 }
 

@@ -347,7 +347,10 @@ impl Cluster {
     /// puts the [versions](Self::switch_version) in force that its cluster had. Dropped logs are
     /// left out, and logs in memory begin empty. Call it on one host.
     ///
-    /// It replaces a log that the program has [created](Self::create) if its entries still show
+    /// On an empty seed, it first founds the cluster, as [`Self::init`] does. Calls for a log of the
+    /// archive then wait, and time out, until that is restored or [dropped](Self::drop).
+    ///
+    /// In any other cluster, it replaces a log that the program has [created](Self::create) if its entries still show
     /// that it has applied no command. Clients of that log fail with
     /// [`Gone`](crate::ClientError::Gone) then. It never discards an acknowledged write.
     ///
@@ -376,6 +379,7 @@ impl Cluster {
     }
 
     async fn restore_each(&self, archive: &Archive, replaces: Replaces) -> Result<Vec<LogReport>> {
+        self.found_for_restore(archive).await?;
         // It also waits until the catalog has the founders, which goals may name.
         self.until_upgraded().await?;
         let own = self.cluster_id().await?;

@@ -26,6 +26,7 @@ pub(super) const LIST_EVERY: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Returns the archive in this host's config, set to read [this cluster](Archive::of_cluster).
+    /// On an empty host that waits for [a restore](Self::restore_all), it reads any cluster.
     ///
     /// # Errors
     /// [`ClusterError::Config`] if there is none, or [`ClusterError::TimedOut`] before the founding.
@@ -39,10 +40,9 @@ impl Cluster {
             .archiver
             .as_ref()
             .ok_or_else(|| ClusterError::Config(why.to_owned()))?;
-        Ok(archiver
-            .archive
-            .clone()
-            .of_cluster(self.cluster_id().await?))
+        let mut archive = archiver.archive.clone();
+        archive.cluster = self.cluster_id_unless_lost().await?.or(archive.cluster);
+        Ok(archive)
     }
 
     pub(super) async fn cluster_id(&self) -> Result<u64, ClusterError> {

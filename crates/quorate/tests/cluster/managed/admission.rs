@@ -28,6 +28,7 @@ async fn with_tls_a_host_joins_by_its_certificate_and_clients_need_one() {
             .start_with(config.tls(files.clone(), &cert).unwrap())
             .await;
     }
+    hosts[1].init().await.unwrap();
     let place = spec("raft").hosts([NodeId(1)]);
     assert_eq!(add(&hosts[4].create("a", place).await.unwrap(), 5).await, 5);
 

@@ -27,7 +27,7 @@ impl Reuse {
         }
         settings.reuses_id = true;
         // It may be the only seed, and cut off from its cluster.
-        settings.only_joins = true;
+        settings.awaits_init = true;
     }
 }
 

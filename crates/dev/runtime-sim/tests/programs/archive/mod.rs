@@ -2,6 +2,7 @@
 
 mod builds;
 mod damage;
+mod founding;
 mod mistakes;
 mod packs;
 mod refusals;
@@ -59,6 +60,7 @@ fn start(world: &mut Simulation, hosts: u64, policy: &'static str) -> FaultyStor
 fn lose_all(world: &mut Simulation, hosts: u64) {
     (1..=hosts).for_each(|id| world.wipe(id));
     world.heal();
+    world.on(1, async |cluster| Ok(cluster.init_new().await?));
     world.settle();
 }
 

@@ -27,6 +27,7 @@ fn a_host_without_the_name_or_a_certificate_waits_until_it_is_added() {
         ] {
             hosts.start_with(config).await;
         }
+        hosts[1].init().await.unwrap();
         let waits = |health: &Health| health.to_string().contains("host 3 waits to be added");
         hosts
             .until(1, |health| health.hosts.len() == 2 && waits(health))
@@ -67,6 +68,7 @@ fn a_host_without_the_name_is_sent_to_the_address_at_which_it_was_added() {
                     .listen_on(Ipv4Addr::UNSPECIFIED.into())
             });
         hosts.start_with(first.cluster_name("ours")).await;
+        hosts[1].init().await.unwrap();
         hosts.until(1, Health::is_settled).await;
         hosts[1].add(NodeId(2), &listed).await.unwrap();
 
@@ -139,9 +141,7 @@ fn a_removed_seed_joins_again_only_on_an_empty_directory() {
             if is_emptied {
                 files::remove_dir(&hosts.dir(1));
             }
-            hosts
-                .start_with(hosts.config(1).reuse_id(true).join_only(true))
-                .await;
+            hosts.start_with(hosts.config(1).reuse_id(true)).await;
         }
         hosts
             .until(1, |health| health.is_settled() && health.hosts.len() == 4)
