@@ -8,7 +8,8 @@ use crate::process::{set, until};
 fn a_member_with_small_limits_stores_and_passes_on_a_large_value() {
     let cluster = Cluster::new();
     let start = |id, more: &str| {
-        let more: Vec<_> = more.split_whitespace().collect();
+        // Without repair, two of the three found the cluster.
+        let more: Vec<_> = more.split_whitespace().chain(["--repair=false"]).collect();
         cluster.start_founder(id, &more)
     };
     // Its queues to and from others have 4 MiB.

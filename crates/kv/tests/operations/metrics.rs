@@ -33,7 +33,11 @@ fn until_ready(address: &str, code: u16) {
 #[test]
 fn a_member_is_ready_while_it_hears_a_leader() {
     let (cluster, metrics) = (Cluster::new(), peers().1);
-    let start = |id| cluster.start_founder(id, &["--metrics-addr", &metrics[id as usize - 1]]);
+    // Without repair, two of the three found the cluster.
+    let start = |id| {
+        let address = &metrics[id as usize - 1];
+        cluster.start_founder(id, &["--metrics-addr", address, "--repair=false"])
+    };
     let one = start(1);
     assert_eq!(get(&metrics[0], "/livez").0, 200);
     assert_eq!(get(&metrics[0], "/readyz").0, 503, "it is alone");

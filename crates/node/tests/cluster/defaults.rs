@@ -1,15 +1,32 @@
 //! Members from `Node::start` that lose their disks, with repair as it is by default.
 
-use quorate_core::NodeId;
-use quorate_node::{FoundingError, NodeConfig};
+use std::time::Duration;
 
-use crate::harness::{Cluster, count, increment_surely};
+use quorate_core::{NodeId, ReadLevel};
+use quorate_node::{FoundingError, NodeConfig};
+use tokio::time::sleep;
+
+use crate::harness::{Cluster, Member, increment_surely, within};
 
 /// Starts three members. Their program takes clients off loopback, so they wait for an order.
 async fn start() -> Cluster {
     Cluster::start_tuned(3, |config, _| {
         config.repairs = NodeConfig::new(config.cluster, config.id, "").repairs;
         config.client_listen = "0.0.0.0:1".to_owned();
+    })
+    .await
+}
+
+/// Reads the counter, once the member has a leader.
+async fn count(member: &Member) -> u64 {
+    within(async {
+        loop {
+            let read = member.read(ReadLevel::Linearizable, |state, _| state.count(b"x"));
+            if let Ok(count) = read.await {
+                return count;
+            }
+            sleep(Duration::from_millis(20)).await;
+        }
     })
     .await
 }
@@ -22,7 +39,7 @@ async fn a_member_gets_its_data_back_and_init_does_not_found_its_log_again() {
     assert!(waits_for.contains("`Node::init`"), "{waits_for}");
     first.init().await.unwrap();
     let written = increment_surely(&first, "x").await.reply;
-    assert_eq!(count(cluster.member(hurt), "x").await, written);
+    assert_eq!(count(cluster.member(hurt)).await, written);
 
     for is_wiped in [false, true] {
         cluster.stop_member(hurt).await;
@@ -38,7 +55,7 @@ async fn a_member_gets_its_data_back_and_init_does_not_found_its_log_again() {
             matches!(refusal, FoundingError::NotEmpty | FoundingError::HasData(_)),
             "{refusal}"
         );
-        assert_eq!(count(&member, "x").await, written);
+        assert_eq!(count(&member).await, written);
     }
     cluster.stop().await;
 }

@@ -24,7 +24,7 @@ pub(crate) async fn start<L>(
 ) -> Vec<Member>
 where
     L: ReplicatedLog + Send + 'static,
-    L::Config: Send + 'static,
+    L::Config: Clone + Sync + Send + 'static,
 {
     let mut members = Vec::<Member>::new();
     for id in VOTERS {
@@ -71,7 +71,7 @@ async fn a_slow_command_does_not_cost_the_leader_its_place(members: Vec<Member>)
 fn run<L>(configure: fn(NodeId) -> L::Config, direct_gap: Duration)
 where
     L: ReplicatedLog + Send + 'static,
-    L::Config: Send + 'static,
+    L::Config: Clone + Sync + Send + 'static,
 {
     let dir = tempfile::tempdir().unwrap();
     let mut builder = Builder::new_multi_thread();

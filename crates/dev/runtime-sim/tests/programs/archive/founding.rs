@@ -96,12 +96,15 @@ fn a_log_whose_restore_has_failed_is_unavailable_until_it_is_dropped() {
     simulate([0], |world| {
         let store = lose_a_cluster(world, 1);
         world.heal();
+        store.faults().delay = Some(SECOND);
         world.on(1, async move |cluster| {
-            for path in objects(&*store.inner, "_base").await {
-                object_store::ObjectStoreExt::put(&*store.inner, &path, "damaged".into()).await?;
+            let archive = archive_in(&store);
+            // It is given up between the founding and the first log.
+            tokio::select! {
+                biased;
+                () = until_health_says(&cluster, "it lacks 2 of them") => Ok(()),
+                outcome = cluster.restore_all(&archive) => panic!("it has ended: {outcome:?}"),
             }
-            assert_fails(cluster.restore_all(&archive_in(&store)).await, "damaged");
-            Ok(())
         });
         world.restart(1);
         world.on(1, async |cluster| {
