@@ -26,11 +26,9 @@ impl Wording for Advice {
             Step::Verify => {
                 format!("{plain}. Verify the archive to see the moments that are left")
             }
-            Step::SkipFailing { hosts, .. } => format!(
-                "{plain}. Otherwise skip the command, which first shows it. Or restart \
-                 {hosts} with a corrected release, never two at once. Keep the directories: no data \
-                 is lost"
-            ),
+            Step::SkipFailing { .. } => {
+                format!("skip the command, which first shows it. Or {plain}")
+            }
             Step::SkipHanging { hosts, .. } => format!(
                 "{plain}. Otherwise skip it, which first shows it. Or \
                  kill and restart {hosts} with a corrected release, never two at once"
@@ -133,6 +131,7 @@ impl Lines<'_> {
             Step::SkipFailing { log, .. } | Step::SkipHanging { log, .. } => {
                 self.line(&format!("skip {}", self.name(*log)?))
             }
+            Step::Retry(log) => self.line(&format!("retry {}", self.name(*log)?)),
             Step::Verify => self.line("verify"),
             Step::Restore { log, .. } => self.line(&format!("restore {}", self.name(*log)?)),
             Step::Rescue { log, loss } => {

@@ -52,6 +52,7 @@ impl RequestError {
             Self::Overloaded { .. } | Self::Session(SessionError::TooMany) => ErrorKind::Overloaded,
             Self::NoRoom => ErrorKind::DiskFull,
             Self::NO_MEMORY => ErrorKind::MemoryFull,
+            Self::BANNED => ErrorKind::Refused,
             Self::UNDECODABLE => ErrorKind::Encoding,
             Self::NOT_SWITCHED | Self::OLDER_MEMBER => ErrorKind::Version,
             Self::TooLarge { .. } => ErrorKind::TooLarge,

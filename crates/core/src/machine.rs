@@ -181,6 +181,8 @@ pub trait StateMachine: Sized + Send + 'static {
     fn advance(&mut self, _time: Timestamp) {}
 
     /// Returns the earliest expiry, at which log time should advance even if no command comes.
+    ///
+    /// If that time has passed already, [`Self::advance`] is called again after a short pause.
     fn wakeup(&self) -> Option<Timestamp> {
         None
     }

@@ -78,6 +78,8 @@ impl RequestError {
     /// The command [adds data](crate::StateMachine::adds_data), and the memory of this member or of a voter
     /// is full. It can succeed once data is removed.
     pub const NO_MEMORY: Self = Self::further(16);
+    /// A command with the same bytes has stopped a log, and this one would do so again.
+    pub const BANNED: Self = Self::further(24);
 
     const fn further(number: u64) -> Self {
         let (bytes, limit) = (u64::MAX - number, 0);
@@ -108,6 +110,11 @@ impl RequestError {
             Self::NO_MEMORY => (
                 "NO_MEMORY",
                 "the memory of a member is full: remove data, or raise its limit",
+            ),
+            Self::BANNED => (
+                "BANNED",
+                "the same command has stopped a log, so it is refused until the program changes or \
+                 an operator retries the log",
             ),
             _ => return None,
         })

@@ -1,10 +1,15 @@
 //! Troubles of one copy, and the one function that finds them in its record.
 
+use std::time::Duration;
+
 use quorate_core::{Halted, NodeId, Position};
 use quorate_engine::{ArchiveStatus, CopyStatus, Unsaved};
 use serde::{Deserialize, Serialize};
 
 use crate::LogState;
+
+/// Number of days before the expiry of a certificate from which on the health names it.
+const CERTIFICATE_NOTICE_DAYS: u64 = 14;
 
 /// Trouble of one copy. `view/words.rs` says what each means.
 ///
@@ -92,6 +97,11 @@ pub enum Trouble {
     Outpaces {
         laggard: NodeId,
     },
+    WakeupStuck,
+    CertificateExpires {
+        days: u64,
+    },
+    CertificateExpired,
 }
 
 impl Trouble {
@@ -134,6 +144,8 @@ impl Trouble {
         all.extend(copy.outpaced.map(|laggard| Self::Outpaces { laggard }));
         all.extend(copy.is_host_overloaded.then_some(Self::Overloaded));
         all.extend(copy.slow_kind.clone().map(|kind| Self::Slow { kind }));
+        all.extend(copy.has_stuck_wakeup.then_some(Self::WakeupStuck));
+        all.extend(copy.certificate_valid_for.and_then(Self::of_certificate));
         if let Some(archive) = copy.archive.as_deref() {
             all.extend(Self::of_archive(archive).into_iter().flatten());
         }
@@ -175,6 +187,14 @@ impl Trouble {
         ]
     }
 
+    pub(crate) fn of_certificate(valid_for: Duration) -> Option<Self> {
+        match valid_for.as_secs().div_ceil(24 * 3600) {
+            0 => Some(Self::CertificateExpired),
+            days @ ..=CERTIFICATE_NOTICE_DAYS => Some(Self::CertificateExpires { days }),
+            _ => None,
+        }
+    }
+
     fn of_builds(copy: &CopyStatus) -> Option<Self> {
         let present = copy.build.clone()?;
         let former = copy
@@ -210,6 +230,8 @@ impl Trouble {
         matches!(
             self,
             Self::Slow { .. }
+                | Self::WakeupStuck
+                | Self::CertificateExpires { .. }
                 // It is usual while the hosts get an archive one after the other.
                 | Self::NoArchive
                 | Self::ArchiveGap { .. }
@@ -226,6 +248,8 @@ impl Trouble {
                 self,
                 Self::Silent
                     | Self::CrashLoop
+                    | Self::CertificateExpires { .. }
+                    | Self::CertificateExpired
                     | Self::StoreBehind { .. }
                     | Self::DiskHangs
                     | Self::Deaf

@@ -51,8 +51,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let Some(applied) = self.applied_for_reads().filter(|_| is_open) else {
             return;
         };
-        let machine = &self.state.machine;
-        self.reads.repeat_outdated(applied, || machine.wakeup());
+        let state = &self.state;
+        self.reads.repeat_outdated(applied, || state.wakeup().due());
         self.reads.ready(applied, |ticket, stamp| {
             out.push(Effect::Read { ticket, stamp });
         });

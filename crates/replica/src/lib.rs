@@ -162,8 +162,10 @@ struct Leading {
     ticket: Ticket,
     /// `true` if the disk has room for entries.
     room: bool,
-    /// The time at which this leader may propose another no-op that advances log time.
+    /// The time at which this leader looks again whether log time has to advance.
     advance: Option<Instant>,
+    /// The last no-op that has advanced log time, while it holds the next one back.
+    noop: Option<log_time::Noop>,
     /// Orders of operators that are not answered yet.
     orders: Orders,
     /// The configuration that the driver was told last.
@@ -189,6 +191,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             ticket: Ticket::ZERO,
             room: true,
             advance: None,
+            noop: None,
             orders: Orders::new(config.life),
             told: log.configuration().clone(),
         };
@@ -459,6 +462,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.disks.on_leadership(status.last);
             self.throttle = Throttle::default();
             self.leading.advance = None;
+            self.leading.noop = None;
             self.comparison.on_leadership();
             // An appointed leader goes on from its own log. A later snapshot on its disk would keep it from storing its own.
             if !self.log.elects() && self.leads() {

@@ -1,9 +1,11 @@
 //! Replicated state, and the queue of committed entries that are not applied yet.
 
 use alloc::collections::VecDeque;
+use core::cell::Cell;
 
 use quorate_core::{Committed, Epoch, Position, StateMachine, Ticket, Timestamp};
 
+use super::log_time::wakeup::Wakeup;
 use super::snapshot::bookkeeping::Bookkeeping;
 use super::snapshot::image::Restored;
 
@@ -14,6 +16,8 @@ pub(super) struct State<S> {
     pub(super) applied: Position,
     /// Epoch of the entry at `applied`.
     pub(super) epoch: Epoch,
+    /// Last wake-up that the machine was asked for.
+    wakeup: Cell<Option<Wakeup>>,
 }
 
 impl<S> State<S> {
@@ -31,6 +35,7 @@ impl<S> State<S> {
             bookkeeping: restored.bookkeeping,
             applied,
             epoch,
+            wakeup: Cell::new(None),
         }
     }
 
@@ -42,9 +47,27 @@ impl<S> State<S> {
 }
 
 impl<S: StateMachine> State<S> {
+    /// Returns the wake-up of the machine, which is asked at most once for each state.
+    pub(super) fn wakeup(&self) -> Wakeup {
+        let former = self.wakeup.get();
+        if let Some(known) = former.filter(|former| former.applied == self.applied) {
+            return known;
+        }
+        let at = self.machine.wakeup();
+        let wakeup = Wakeup::new(self.applied, self.bookkeeping.time, at, former);
+        self.wakeup.set(Some(wakeup));
+        wakeup
+    }
+
+    /// Returns `true` if the last wake-up was stuck. It does not call the machine, which may have
+    /// panicked since.
+    pub(super) fn had_stuck_wakeup(&self) -> bool {
+        self.wakeup.get().is_some_and(Wakeup::is_stuck)
+    }
+
     pub(super) fn next_expiry(&self) -> Option<Timestamp> {
         let sessions = self.bookkeeping.sessions.wakeup();
-        sessions.into_iter().chain(self.machine.wakeup()).min()
+        sessions.into_iter().chain(self.wakeup().due()).min()
     }
 }
 

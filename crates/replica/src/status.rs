@@ -44,6 +44,8 @@ pub struct ReplicaStatus {
     pub outpaced: Option<NodeId>,
     /// `true` if the last heartbeat that was due has been [left out](Replica::set_crowded).
     pub has_omitted_heartbeat: bool,
+    /// `true` if this member leads, and the [wake-up](StateMachine::wakeup) has long been in the past.
+    pub has_stuck_wakeup: bool,
 
     /// `true` once this member has applied a read index that a leader has confirmed since its start.
     pub has_caught_up: bool,
@@ -75,6 +77,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             slows_writes_for: self.throttle.slows_writes_for(),
             outpaced: self.throttle.outpaced(),
             has_omitted_heartbeat: self.crowd.has_omitted_heartbeat(),
+            has_stuck_wakeup: self.state.had_stuck_wakeup() && self.leads(),
             has_caught_up: self.reads.is_restored(),
             has_read_index: self.reads.has_read_index(),
             has_taken_back: self.returning.has_taken_back,

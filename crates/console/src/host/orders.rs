@@ -17,6 +17,8 @@ use crate::{Result, moments};
 const SKIPPED_SHOWN_MAX: usize = 10;
 /// Number of the characters that it shows of each.
 const COMMAND_CHARS_MAX: usize = 1000;
+/// Longest time for which a drain or a removal waits until this host has joined its cluster.
+const JOIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
 
 impl Goals {
     /// Returns a spec with these goals, and otherwise those of `spec`. Another policy comes with
@@ -168,9 +170,22 @@ impl Session {
         self.ordered(wait, Awaited::Removed(host), &goal).await
     }
 
+    /// Returns the health once it lists this host, which may have just started to replace another.
+    async fn health_once_joined(&self) -> Health {
+        let until = tokio::time::Instant::now() + JOIN_TIMEOUT;
+        loop {
+            let health = self.cluster().health().await;
+            if member(&health, self.cluster().id()).is_ok() || until <= tokio::time::Instant::now()
+            {
+                return health;
+            }
+            tokio::time::sleep(JOIN_TIMEOUT / 100).await;
+        }
+    }
+
     /// Asks if too few hosts remain for the present copies.
     async fn confirm_leave(&mut self, host: NodeId) -> Result {
-        let health = self.cluster().health().await;
+        let health = self.health_once_joined().await;
         member(&health, host)?;
         let others = health.hosts.iter().filter(|other| other.id != host);
         let remaining = others

@@ -75,7 +75,7 @@ fn summary(health: &Health, own: NodeId, is_well: bool) -> String {
     let serving = health.logs.iter().filter(|log| log.serves).count();
     let verdict = if is_well {
         "ok"
-    } else if serving < health.logs.len() || !health.catalog.serves {
+    } else if health.is_down() || health.hosts.is_empty() {
         "down"
     } else {
         "degraded"

@@ -170,6 +170,8 @@ pub trait TypedStateMachine: Clone + Serialize + DeserializeOwned + Send + 'stat
     }
 
     /// Returns the earliest expiry, at which log time should advance even if no command comes.
+    ///
+    /// If that time has passed already, [`Self::advance`] is called again after a short pause.
     fn wakeup(&self) -> Option<Timestamp> {
         None
     }

@@ -68,6 +68,8 @@ pub struct CopyStatus {
     pub slows_writes_for: Option<NodeId>,
     /// Future voter whose gap does not shrink, and for which this leader slows no writes down.
     pub outpaced: Option<NodeId>,
+    /// `true` if it leads, and `advance` has long left the wake-up of its machine in the past.
+    pub has_stuck_wakeup: bool,
     /// `true` if it is the only voter, but stores a later configuration that has others.
     pub is_gaining_voters: bool,
     /// Its way to the next generation of its log.
@@ -86,6 +88,8 @@ pub struct CopyStatus {
     /// `true` if its host has recently refused calls, because it is late. Only the copy of the
     /// catalog has it.
     pub is_host_overloaded: bool,
+    /// Time until the first certificate of its host expires. Only the catalog's copy has it.
+    pub certificate_valid_for: Option<Duration>,
     /// Latencies of its disk and its links.
     pub measured: Health,
     /// Events since its start.
@@ -215,6 +219,7 @@ impl CopyStatus {
             lacks_room_to_fetch: false,
             slows_writes_for: None,
             outpaced: None,
+            has_stuck_wakeup: false,
             is_gaining_voters: false,
             sealing: SealStatus::IMPOSSIBLE,
             id: NodeId(0),
@@ -229,6 +234,7 @@ impl CopyStatus {
             },
             is_journal_behind: false,
             is_host_overloaded: false,
+            certificate_valid_for: None,
             measured: Health {
                 disk: None,
                 link: None,
@@ -284,6 +290,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
 
         copy.slows_writes_for = status.slows_writes_for;
         copy.outpaced = status.outpaced;
+        copy.has_stuck_wakeup = status.has_stuck_wakeup;
         copy.sealing = replica.seal_status();
         copy.is_gaining_voters =
             copy.log.committed < self.recovered_last && self.is_gaining_voters();

@@ -34,11 +34,6 @@ impl Wording for Advice {
                     order_for(*log)
                 )
             }
-            Step::SkipFailing { hosts, .. } => format!(
-                "{plain}. Otherwise correct the state machine so that it applies this \
-                 command, and restart {hosts} with it, never two at once. Keep the directories: no \
-                 data is lost"
-            ),
             Step::SkipHanging { hosts, .. } => format!(
                 "{plain}. Otherwise correct the state machine, and kill \
                  and restart {hosts} with it, never two at once"

@@ -424,10 +424,15 @@ impl Catalog {
             }
             return Ok(id);
         }
+        // An archive may have a log from before its name was reserved.
+        if restorer.is_none() {
+            self.check_unreserved(&name)?;
+        }
+        self.check_room(false)?;
         self.add_log(name, kind, spec, restorer)
     }
 
-    /// Adds a log under a name that is free.
+    /// Adds a log under a name that is free. The caller has checked that there is room.
     pub(super) fn add_log(
         &mut self,
         name: String,
@@ -436,9 +441,7 @@ impl Catalog {
         restorer: Option<NodeId>,
     ) -> Checked<LogId> {
         spec.leader_zone.as_deref().map_or(Ok(()), check_name)?;
-        if self.logs.len() >= Self::LOGS_MAX || self.last_log.0 == u32::MAX {
-            return Err(format!("a cluster has at most {} logs", Self::LOGS_MAX));
-        } else if restorer.is_some() && spec.policy.durability == Durability::Memory {
+        if restorer.is_some() && spec.policy.durability == Durability::Memory {
             return Err("a log in memory cannot begin from a backup".into());
         }
         let usual = self.default_copies().into();

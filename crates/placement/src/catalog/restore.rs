@@ -10,6 +10,9 @@ use super::{Catalog, HostState, Log, LogId, LogSpec, Order};
 
 /// End of the name of a log that is restored to replace another.
 const RESTORING: &str = " (restoring)";
+/// Number of replacements for which a full cluster has room. Its hosts have room for 96 more logs,
+/// which they also need for those that they are about to delete.
+const SPARE_LOGS: usize = 32;
 
 impl Log {
     /// Returns the name of a log while it is restored to replace the log `name`.
@@ -106,6 +109,31 @@ impl Catalog {
         }
     }
 
+    /// Checks that a tenant's new log takes no name that a later restore needs.
+    pub(super) fn check_unreserved(&self, name: &str) -> Checked {
+        if self.is_fourth && name.ends_with(RESTORING) {
+            return Err(format!(
+                "names that end in {RESTORING:?} are reserved for restores: choose another one"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Checks that there is room for one more log. From version 4 on, a replacement does not count,
+    /// because it takes the place of another log.
+    pub(super) fn check_room(&self, is_replacement: bool) -> Checked {
+        let all = self.logs.len();
+        let lasting = || self.all_logs().filter(|(_, log)| log.replaces.is_none());
+        let is_full = all >= Self::LOGS_MAX
+            && !(self.is_fourth && (is_replacement || lasting().count() < Self::LOGS_MAX));
+        if is_full || self.last_log.0 == u32::MAX {
+            return Err(format!("a cluster has at most {} logs", Self::LOGS_MAX));
+        } else if all >= Self::LOGS_MAX + SPARE_LOGS {
+            return Err("too many restores are under way: wait until one has ended".to_owned());
+        }
+        Ok(())
+    }
+
     pub(super) fn create_replacement(
         &mut self,
         former: LogId,
@@ -123,6 +151,7 @@ impl Catalog {
                 None => format!("the restore needs the name {name:?}, which another log has"),
             });
         }
+        self.check_room(true)?;
         let id = self.add_log(name, log.kind.clone(), spec, Some(restorer))?;
         self.log(id)?.replaces = Some(former);
         Ok(id)

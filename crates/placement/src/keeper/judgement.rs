@@ -18,6 +18,8 @@ pub(super) struct Judgement {
     view: OnceLock<(Arc<Health>, Instant)>,
     /// View before those news.
     former: Arc<Health>,
+    /// Time of the first of those news. `None` before the first view.
+    former_until: Option<Instant>,
     /// Logs with news since that one. `None` for all.
     outdated: Option<BTreeSet<LogId>>,
 }
@@ -42,10 +44,19 @@ impl Judgement {
         Arc::clone(view)
     }
 
+    /// Returns the last view, with the last time at which it was current.
+    pub(super) fn last(&self, now: Instant) -> Option<(&Health, Instant)> {
+        match self.view.get() {
+            Some((view, _)) => Some((view, now)),
+            None => Some((&self.former, self.former_until?)),
+        }
+    }
+
     /// Notes news on these copies, or `of_all`.
-    pub(super) fn on_news(&mut self, of_all: bool, copies: &BTreeSet<CopyId>) {
+    pub(super) fn on_news(&mut self, now: Instant, of_all: bool, copies: &BTreeSet<CopyId>) {
         if let Some((view, _)) = self.view.take() {
             self.former = view;
+            self.former_until = Some(now);
             self.outdated = Some(BTreeSet::new());
         }
         match &mut self.outdated {
@@ -58,7 +69,7 @@ impl Judgement {
         let is_old =
             |(view, at): &(Arc<Health>, Instant)| now.since(*at) >= AGE_MAX && !view.is_ok();
         if self.view.get().is_some_and(is_old) {
-            self.on_news(false, &BTreeSet::new());
+            self.on_news(now, false, &BTreeSet::new());
         }
     }
 

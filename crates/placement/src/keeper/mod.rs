@@ -60,7 +60,7 @@ use crate::heard::Heard;
 use crate::planner::{Forecast, Planner};
 use crate::report::{Condition, Phase};
 use crate::settings::Settings;
-use crate::view::{Former, Health, View};
+use crate::view::{Former, Health, Previous, View};
 
 /// Longest time between two turns while there is work, and while there is none.
 const TICK: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(250));
@@ -418,6 +418,10 @@ impl Keeper {
         let addresses = outsiders.map(|(_, report)| (report.id, report.record.address.as_str()));
         view.outsiders = addresses.collect();
         view.too_old = self.refusals.too_old();
+        // After a start, each log would pass for new. The server's tools wait while a shard is down.
+        let has_transitions = self.is_confirmed() && !self.settings.is_embedded;
+        let last = self.judgement.last(self.now()).filter(|_| has_transitions);
+        view.previous = last.map(|(health, until)| Previous::new(health, until, &self.catalog));
         Health::since(&view, former)
     }
 

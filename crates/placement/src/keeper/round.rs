@@ -142,7 +142,8 @@ impl Keeper {
             self.planner
                 .iter_mut()
                 .for_each(crate::planner::Planner::wake);
-            self.judgement.on_news(news.of_hosts, &news.copies);
+            self.judgement
+                .on_news(self.heard.now, news.of_hosts, &news.copies);
         }
         self.rounds.due.extend(news.copies);
         self.rounds.due.extend(news.progressed);
@@ -165,7 +166,7 @@ impl Keeper {
             self.planner
                 .iter_mut()
                 .for_each(crate::planner::Planner::wake);
-            self.judgement.on_news(true, &BTreeSet::new());
+            self.judgement.on_news(now, true, &BTreeSet::new());
             return self.full_round(local);
         }
         let has_changed = |id: &&CopyId| {

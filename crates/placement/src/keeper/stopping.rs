@@ -35,16 +35,18 @@ impl Keeper {
     /// Returns whether this host can stop without stopping a log, and otherwise the reason.
     ///
     /// Returns `None` until each other host has sent a report after the time `asked`, or is silent.
-    /// An older report may be that of a host that has been killed since.
+    /// An older report may be that of a host that has been killed since. It also waits up to 5 s
+    /// for logs that were just created, or pass their lead on.
     pub fn ok_to_stop(&self, asked: Instant) -> Option<Result<(), String>> {
         if !self.heard.has_heard_all_after(asked + IN_FLIGHT) {
             return None;
         }
-        let verdict = self.health().ok_to_stop(self.id());
+        let may_wait = self.now().since(asked) < STOPPING;
+        let verdict = self.health().answer_stop(self.id(), asked, may_wait)?;
         if verdict.is_ok() && self.cluster.is_some() && self.later_catalog().is_some() {
             // The later catalog may have moved a log. Usually it arrives within a moment.
             let why = "this host lacks the latest catalog, so it cannot tell which logs need it";
-            return (self.now().since(asked) >= STOPPING).then(|| Err(why.to_owned()));
+            return (!may_wait).then(|| Err(why.to_owned()));
         }
         Some(verdict)
     }

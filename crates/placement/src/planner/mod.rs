@@ -39,6 +39,7 @@ pub(crate) use self::needs::Need;
 pub use self::needs::{Goal, UnmetGoal};
 use self::restores::StuckRestores;
 use crate::catalog::{Catalog, Change, ChangeState, CopyId, HostState, Log, LogId, Order};
+use crate::report::Condition;
 use crate::view::thresholds::{MOVE_STALLED, MOVE_UNREACHABLE, SILENCE};
 use crate::view::{Failures, Loads, View};
 
@@ -54,6 +55,8 @@ const CALM_WHILE_JOINING: Duration = Duration::from_secs(30);
 const SPLITS_FIRST_MAX: Duration = Duration::from_secs(120);
 /// Time in which founders that are all there have to agree, once the logs before theirs are founded.
 const FOUNDING_MAX: Duration = Duration::from_secs(15);
+/// The same while foundings are only slow: other logs are born, or the founders have agreed.
+const SLOW_FOUNDING_MAX: Duration = Duration::from_secs(60);
 /// Longest time between two plans.
 const PLAN_EVERY: Duration = Duration::from_millis(450);
 /// Number of small moves that a host sends, and that it gets, at once.
@@ -74,6 +77,8 @@ pub(crate) struct Planner {
     restores: StuckRestores,
     /// Logs that wait for their founders, or with `true` look lost, and since when.
     waiting: BTreeMap<(CopyId, bool), Instant>,
+    /// Last time at which one of those logs was found to have a history.
+    last_birth: Option<Instant>,
     /// Hosts that may get copies, and since when they are these.
     usable: (Vec<NodeId>, Instant),
     /// Time from the first to the last of the splits that have followed each other.
@@ -106,6 +111,7 @@ impl Planner {
             attempts: BTreeMap::new(),
             restores: StuckRestores::new(),
             waiting: BTreeMap::new(),
+            last_birth: None,
             usable: (Vec::new(), now),
             splits: None,
             loads: None,
@@ -296,6 +302,17 @@ impl Planner {
         let (now, before) = (view.now(), std::mem::take(&mut self.waiting));
         // Hosts found only some logs at once, in this order.
         let mut has_queue_moved = false;
+        let is_born = |copy| {
+            view.catalog
+                .log_of(copy)
+                .is_some_and(|log| log.history.is_some())
+        };
+        if before
+            .keys()
+            .any(|(copy, is_lost)| !is_lost && is_born(*copy))
+        {
+            self.last_birth = Some(now);
+        }
 
         for (id, log) in view.catalog.all_logs() {
             let copy = CopyId::new(id, log.birth);
@@ -319,7 +336,7 @@ impl Planner {
                 _ if log.is_restoring => false,
                 Some(_) => now.since(since) >= SILENCE,
                 None if log.founders.is_empty() => true,
-                None => is_gone || now.since(since) >= FOUNDING_MAX,
+                None => is_gone || now.since(since) >= self.founding_timeout(view, copy, log),
             };
             let attempts = self.attempts.entry(id).or_default();
             if is_due && let Ok(founders) = view.founders(log, plan, &attempts.hosts) {
@@ -327,6 +344,21 @@ impl Planner {
                 attempts.blame(late);
                 plan.found(view, id, log, founders);
             }
+        }
+    }
+
+    /// Returns the time after which a founding counts as stuck. On busy hosts, logs overtake each
+    /// other, and a second founding would only add to the load.
+    fn founding_timeout(&self, view: &View<'_>, copy: CopyId, log: &Log) -> Duration {
+        let has_agreed = |host: &NodeId| {
+            let report = view.heard.copy(*host, copy);
+            report.is_some_and(|report| report.condition == Condition::Founded)
+        };
+        let is_recent = |birth| view.now().since(birth) < FOUNDING_MAX;
+        if self.last_birth.is_some_and(is_recent) || log.founders.iter().all(has_agreed) {
+            SLOW_FOUNDING_MAX
+        } else {
+            FOUNDING_MAX
         }
     }
 

@@ -370,3 +370,27 @@ fn a_full_host_gives_copies_away() {
     bench.full.push(NodeId(1));
     assert_eq!(bench.run(60, finish).len(), 4);
 }
+
+#[test]
+fn a_slow_founding_begins_again_only_later_while_other_logs_are_born() {
+    for (are_others_born, is_founded_twice) in [(false, true), (true, false)] {
+        let mut bench = Bench::new(&[]);
+        let create = |bench: &mut Bench, name: u32| {
+            let order = Order::create(name.to_string(), "k", LogSpec::default().copies(1));
+            let number = bench.catalog.apply(Timestamp::ZERO, order);
+            CopyId::new(LogId::new(number.expect("a new log")), 0)
+        };
+        let slow = create(&mut bench, 0);
+        for name in 1..=6 {
+            let other = create(&mut bench, name);
+            bench.run(5, finish);
+            if are_others_born {
+                let born = bench.catalog.apply(Timestamp::ZERO, Order::Born(other, 7));
+                born.expect("it has founders");
+            }
+        }
+        assert_eq!(bench.catalog.log_of(slow).is_none(), is_founded_twice);
+        bench.run(40, finish);
+        assert!(bench.catalog.log_of(slow).is_none());
+    }
+}

@@ -28,6 +28,8 @@ pub struct Finding {
     #[doc(hidden)]
     pub remedy: Option<Remedy>,
     pub(crate) reader: Reader,
+    /// `true` if it is about a host that is known to run.
+    pub(crate) is_host_running: bool,
 }
 
 /// The one whose trouble a finding is.
@@ -244,6 +246,10 @@ pub enum Cause {
         drained: Option<NodeId>,
         lacks_host: bool,
     },
+    ManyLogs {
+        present: usize,
+        most: usize,
+    },
     HostGone(NodeId),
     HostEmptied(NodeId),
 
@@ -361,6 +367,7 @@ impl Finding {
             commands: Vec::new(),
             remedy: None,
             reader: Reader(None),
+            is_host_running: false,
         }
     }
 

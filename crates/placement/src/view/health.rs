@@ -6,7 +6,8 @@ use std::fmt;
 use quorate_core::{NodeId, Policy};
 use serde::Serialize;
 
-use super::{CopyHealth, Finding, json};
+use super::transition::Transition;
+use super::{CopyHealth, Finding, Level, json};
 use crate::catalog::{HostState, LogId};
 use crate::planner::{Goal, UnmetGoal};
 use crate::report::Archived;
@@ -116,6 +117,8 @@ pub struct LogHealth {
     /// Its voters, and during a joint change also the former ones.
     #[serde(skip)]
     pub(crate) voters: Vec<Vec<NodeId>>,
+    #[serde(skip)]
+    pub(crate) transition: Option<Transition>,
 }
 
 /// Health of one host.
@@ -161,6 +164,12 @@ impl Health {
     pub fn is_settled(&self) -> bool {
         let mut unmet = self.all().flat_map(|log| &log.unmet);
         self.problems.is_empty() && unmet.all(|it| it.goal == Goal::Leader)
+    }
+
+    /// Returns `true` if a log takes no writes, unless it is only new or between two leaders.
+    pub fn is_down(&self) -> bool {
+        let mut findings = self.findings.iter();
+        findings.any(|finding| finding.level == Level::Down)
     }
 
     /// Returns the health of the log with this name.

@@ -8,7 +8,7 @@ use quorate_core::{NodeId, Policy, RoleKind};
 
 use super::wording::Reader;
 use super::{Cause, Finding, Health, HostHealth, Hosts, Level, LogHealth, Subject, View};
-use crate::catalog::{CopyId, Log, LogId};
+use crate::catalog::{Catalog, CopyId, Log, LogId};
 use crate::planner::Plan;
 use crate::report::{Pace, Report, Stall};
 use crate::trouble::Trouble;
@@ -125,6 +125,9 @@ impl View<'_> {
     pub(crate) fn finding(&self, about: Subject, cause: Cause, level: Level) -> Finding {
         let mut finding = Finding::new(about, cause, level);
         finding.reader = Reader(self.settings.wording.clone());
+        // Without keepers, a leader's word stands in for the report of a host that may be down.
+        let is_heard = |host| self.heard.report(host).is_some();
+        finding.is_host_running = self.has_keepers && about.host().is_some_and(is_heard);
         finding
     }
 
@@ -184,6 +187,7 @@ impl View<'_> {
                 .note_on_single_copies()
                 .into_iter()
                 .chain(self.catalog.note_on_two_copies(&self.own_log))
+                .chain(self.note_on_many_logs())
                 .chain(self.notes_on_programs());
             all.extend(notes.map(|cause| self.finding(Subject::Cluster, cause, Level::Note)));
             let reports = self.heard.reports();
@@ -193,6 +197,13 @@ impl View<'_> {
             }
         }
         all
+    }
+
+    /// Returns a note once nine tenths of the room for logs are used.
+    fn note_on_many_logs(&self) -> Option<Cause> {
+        let most = Catalog::LOGS_MAX;
+        let present = self.catalog.logs.len().min(most);
+        (10 * present >= 9 * most).then_some(Cause::ManyLogs { present, most })
     }
 
     /// Returns a note for each silent host that holds nothing any more. The server finds its own.
@@ -235,7 +246,9 @@ impl View<'_> {
             return Some(Cause::Copy(host, Trouble::Deaf));
         }
         let leader = self.leader(CopyId::CATALOG, &self.own_log)?;
-        (!report.hears.contains(&leader)).then_some(Cause::CutOffFromCatalog { host, leader })
+        self.heard
+            .misses(host, leader)
+            .then_some(Cause::CutOffFromCatalog { host, leader })
     }
 
     /// Returns each refusal once, with the hosts that report it.

@@ -42,7 +42,7 @@ impl LogHealth {
         let rates = told.map(|report| report.notes.usage.commands_per_second);
         let reports = log.hosts.iter().filter_map(|host| view.heard.report(*host));
         let lead = view.lead(copy, log);
-        let health = Self {
+        let mut health = Self {
             id: copy.log,
             name: log.name.clone(),
             kind: log.kind.clone(),
@@ -69,7 +69,9 @@ impl LogHealth {
             shared_fault: view.heard.shared_fault(copy, log),
             findings: Vec::new(),
             unmet: Vec::new(),
+            transition: None,
         };
+        health.transition = view.transition(log, &health, outage.as_ref().map(|one| &one.cause));
         Case {
             view,
             copy,
@@ -110,16 +112,7 @@ impl Case<'_> {
             self.miss(Goal::Service.unmet(Cause::LacksCatalog(view.settings.id)));
         } else {
             if let Some(outage) = outage {
-                let fault = self.health.shared_fault.as_ref();
-                // An unsaved state takes commands until its log is half full.
-                let is_cause = !self
-                    .health
-                    .copies
-                    .iter()
-                    .any(|copy| copy.serves && copy.trouble.as_ref() == fault);
-                let cause = fault.filter(|_| is_cause).map(|fault| self.shared(fault));
-                let cause = cause.or_else(|| self.stopping_command(&outage.cause));
-                self.miss(cause.map_or(outage, |cause| Goal::Service.unmet(cause)));
+                self.add_outage(outage);
             }
             if view.has_keepers {
                 self.add_placement(plan);
@@ -142,6 +135,22 @@ impl Case<'_> {
         }
         self.health.fill_sentences();
         self.health
+    }
+
+    fn add_outage(&mut self, outage: Unmet) {
+        if let Some(transition) = self.health.transition.filter(|one| one.is_usual) {
+            return self.miss(Goal::Service.unmet(transition.explain(outage.cause)));
+        }
+        let fault = self.health.shared_fault.as_ref();
+        // An unsaved state takes commands until its log is half full.
+        let is_cause = !self
+            .health
+            .copies
+            .iter()
+            .any(|copy| copy.serves && copy.trouble.as_ref() == fault);
+        let cause = fault.filter(|_| is_cause).map(|fault| self.shared(fault));
+        let cause = cause.or_else(|| self.stopping_command(&outage.cause));
+        self.miss(cause.map_or(outage, |cause| Goal::Service.unmet(cause)));
     }
 
     /// Replaces each step that only waits for a copy. Without a rescue, that would wait for ever.
@@ -172,7 +181,12 @@ impl Case<'_> {
             cause = self.shared(fault);
         }
         let about = cause.subject(self.copy.log);
+        let is_usual = self.health.transition.is_some_and(|one| one.is_usual);
+        let catches_up = matches!(&cause, Cause::Copy(host, _)
+            if self.view.heard.standing(*host, self.copy) == Standing::CatchingUp);
         let level = match goal {
+            Some(Goal::Service) if is_usual => Level::Note,
+            Some(Goal::Copies) if is_usual && catches_up => Level::Note,
             None if matches!(&cause, Cause::Copy(_, trouble) if trouble.is_note()) => Level::Note,
             Some(Goal::Service) => Level::Down,
             Some(Goal::Leader | Goal::Balance) => Level::Note,

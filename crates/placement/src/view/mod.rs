@@ -14,6 +14,7 @@
 //! | `json.rs` | the serialized form of the health |
 //! | `standing.rs` | whether a copy is live, catching up, stalled or silent |
 //! | `service.rs` | whether a log takes writes |
+//! | `transition.rs` | whether a log that takes none is only new, or between two leaders |
 //! | `stop.rs` | whether a host may stop |
 //! | `readiness.rs` | whether a host is back |
 //! | `availability.rs` | where the requests for a log go |
@@ -38,6 +39,7 @@ mod stop;
 #[cfg(test)]
 mod tests;
 pub(crate) mod thresholds;
+mod transition;
 mod wording;
 mod words;
 
@@ -57,6 +59,7 @@ pub use self::readiness::{CopyReadiness, Excuse, Recovery};
 pub use self::standing::CopyHealth;
 pub use self::step::{NONE_RUNS, Step};
 use self::thresholds::SILENCE;
+pub(crate) use self::transition::Previous;
 pub use self::wording::{CommandLine, Wording};
 use crate::catalog::{Catalog, CopyId, HostState, Log, LogId};
 use crate::heard::Heard;
@@ -95,6 +98,8 @@ pub(crate) struct View<'a> {
     pub(crate) outsiders: BTreeMap<NodeId, &'a str>,
     /// Hosts whose reports this one refuses, because their release is too old.
     pub(crate) too_old: Vec<NodeId>,
+    /// Last health of this host. Without one, each outage counts at once.
+    pub(crate) previous: Option<Previous<'a>>,
 }
 
 impl<'a> View<'a> {
@@ -139,6 +144,7 @@ impl<'a> View<'a> {
             waits_for: None,
             outsiders: BTreeMap::new(),
             too_old: Vec::new(),
+            previous: None,
         }
     }
 

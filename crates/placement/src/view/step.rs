@@ -23,6 +23,8 @@ pub enum Step {
     SeeHosts(Hosts),
     /// Takes the steps of the log's quorum.
     SeeQuorum,
+    /// Takes the steps that rescue the log, or the catalog.
+    SeeRescue,
 
     // Work on machines.
     /// Starts these hosts.
@@ -50,6 +52,8 @@ pub enum Step {
         /// Host with a later catalog, which has to serve there.
         later: NodeId,
     },
+    /// Declares in the program that this kind of machine may be slow.
+    DeclareSlow(String),
     /// Restarts these hosts with an archive.
     SetArchive(Hosts),
     /// Lets a state on disk be confirmed by the build that wrote it, or accepts the new build.
@@ -82,6 +86,8 @@ pub enum Step {
     RaiseCopies(Vec<LogId>),
     /// Switches a kind of machine to its latest version.
     Switch(String),
+    /// Runs a command again that was blamed for the end of a process.
+    Retry(LogId),
     /// Verifies the archive.
     Verify,
     /// Drops a log whose restore cannot end.
@@ -133,7 +139,10 @@ pub enum Step {
 impl Step {
     /// Returns `true` if it only points to the steps of another finding.
     pub const fn is_waiting(&self) -> bool {
-        matches!(self, Self::SeeCatalog | Self::SeeHosts(_) | Self::SeeQuorum)
+        matches!(
+            self,
+            Self::SeeCatalog | Self::SeeHosts(_) | Self::SeeQuorum | Self::SeeRescue
+        )
     }
 
     /// Returns `true` if it is for a host that is not heard.
@@ -174,8 +183,8 @@ impl Step {
             .unwrap_or_else(|| self.plain_words())
     }
 
-    /// Returns words that name no call, flag or command. For a skip or a rescue, they are only the
-    /// beginning, which a [`Wording`](super::Wording) continues with its way to take the step.
+    /// Returns words that name no call, flag or command. For a skip or a rescue, they are only a
+    /// part, which a [`Wording`](super::Wording) completes with its way to take the step.
     pub fn plain_words(&self) -> String {
         match self {
             Self::SeeCatalog => "take the steps for the catalog".to_owned(),
@@ -185,6 +194,7 @@ impl Step {
                 )
             }
             Self::SeeQuorum => "bring its quorum back first".to_owned(),
+            Self::SeeRescue => "take the steps for the lost quorum".to_owned(),
             Self::Start(hosts) => format!("start {hosts}"),
             Self::StartPrimary => "start the host of the former primary".to_owned(),
             Self::StartSubstitute => "start one under the missing id".to_owned(),
@@ -213,6 +223,10 @@ impl Step {
                              present state again"
                     .to_owned()
             }
+            Self::DeclareSlow(kind) => {
+                format!("have the program declare that the machine {kind:?} may be slow")
+            }
+            Self::Retry(_) => "retry the log if the command is not to blame".to_owned(),
             Self::SetArchive(hosts) => format!("give {hosts} an archive"),
             Self::ConfirmBuild { hosts, former, .. } => format!(
                 "if that lasts, start {hosts} with {former}, and stop it cleanly before the update"
@@ -222,7 +236,10 @@ impl Step {
                 "promote the copy on host {host}, which may discard the writes that only the \
                  primary had. {NONE_RUNS}"
             ),
-            Self::SkipFailing { .. } => OTHER_HALTS.to_owned(),
+            Self::SkipFailing { hosts, .. } => format!(
+                "correct the state machine, and restart {hosts} with it, never two at once. Keep \
+                 the directories: no data is lost"
+            ),
             Self::SkipHanging { .. } => "wait if the command is only slow".to_owned(),
             Self::Rescue { loss, .. } | Self::RescueAll(loss) => format!(
                 "keep the directory of {}, which has the remaining data. Unless {} can get the \

@@ -1,7 +1,8 @@
 //! The answer to "can this host stop now, without stopping a log?"
 
-use quorate_core::{Durability, NodeId};
+use quorate_core::{Durability, Instant, NodeId};
 
+use super::Cause;
 use super::health::{Health, HostHealth, LogHealth};
 use super::service::needed;
 use super::standing::CopyHealth;
@@ -18,7 +19,36 @@ impl Health {
     /// A log that would stop, and the reason.
     #[doc(hidden)]
     pub fn ok_to_stop(&self, host: NodeId) -> Result<(), String> {
-        let mut refusals = self.all().filter_map(|log| self.need_for(host, log));
+        self.can_spare(host, self.all())
+    }
+
+    /// Answers a question from the time `asked`. Logs that are founded later do not count, as they
+    /// would not a moment after the answer. Otherwise steady sign-ups would forbid each stop.
+    ///
+    /// Returns `None` if it `may_wait`, and only logs in a usual transition need the host.
+    pub(crate) fn answer_stop(
+        &self,
+        host: NodeId,
+        asked: Instant,
+        may_wait: bool,
+    ) -> Option<Result<(), String>> {
+        let logs = || self.all().filter(move |log| !log.is_founded_after(asked));
+        let verdict = self.can_spare(host, logs());
+        let lasting = || self.can_spare(host, logs().filter(|log| !log.is_settling()));
+        (!may_wait || verdict.is_ok() || lasting().is_err()).then_some(verdict)
+    }
+
+    fn can_spare<'a>(
+        &self,
+        host: NodeId,
+        logs: impl Iterator<Item = &'a LogHealth>,
+    ) -> Result<(), String> {
+        if self.has_expired_certificate(host) {
+            return Err(format!(
+                "host {host} could not start again, because its certificate has expired: renew it"
+            ));
+        }
+        let mut refusals = logs.filter_map(|log| self.need_for(host, log));
         let Some(first) = refusals.next() else {
             return Ok(());
         };
@@ -27,6 +57,11 @@ impl Health {
             1 => format!("{first}. One more log needs this host"),
             more => format!("{first}. {more} more logs need this host"),
         })
+    }
+
+    fn has_expired_certificate(&self, host: NodeId) -> bool {
+        let expired = Cause::Copy(host, Trouble::CertificateExpired);
+        self.findings.iter().any(|finding| finding.cause == expired)
     }
 
     /// Returns the reason for which a log cannot do without `host`.

@@ -637,3 +637,88 @@ fn a_log_whose_only_host_dies_while_it_grows_moves_on_without_that_host() {
         assert!(hosts.len() == 3 && !hosts.contains(&5), "{hosts:?}");
     }
 }
+
+#[test]
+fn a_leader_that_was_starved_is_not_said_to_miss_itself() {
+    let mut bench = Bench::new(&[1, 2, 3]);
+    bench.report(1).hears.remove(&NodeId(1));
+    assert_eq!(bench.health().findings, []);
+}
+
+#[test]
+fn a_host_that_is_heard_is_never_to_be_started() {
+    for is_managed in [true, false] {
+        let mut bench = Bench::new(&[1, 2, 3]);
+        bench.order(Order::Manage(is_managed));
+        bench.progress(3, COPY).pace = Pace::Stalled(Stall::CutOff(NodeId(1)));
+        let steps = bench.health().findings[0].steps();
+        assert_eq!(steps, [Step::CheckLinks(Hosts(ids(&[3, 1])))]);
+    }
+}
+
+#[test]
+fn a_copy_that_only_a_rescue_can_help_points_to_that() {
+    let mut bench = Bench::new(&[3, 4, 5]);
+    for host in [3, 5] {
+        let empty = CopyReport::assumed(Condition::CatchingUp);
+        bench.report(host).copies.insert(COPY, empty);
+    }
+    let health = bench.health().to_string();
+    let advice = "only a rescue can end that: take the steps for the lost quorum";
+    assert!(health.contains(advice), "{health}");
+}
+
+#[test]
+fn the_first_step_for_a_halt_fits_its_reason() {
+    let reasons = [
+        ("the state machine panicked: x", "correct the state machine"),
+        ("the process has ended twice", "retry the log"),
+        ("the database is damaged", "if that reason is a full disk"),
+    ];
+    for (why, step) in reasons {
+        let halted = Trouble::Halted {
+            index: Position(9),
+            why: why.to_owned(),
+        };
+        let cause = Cause::Shared(Hosts(ids(&[1])), halted);
+        let said = Finding::new(Subject::Log(COPY.log), cause, Level::Down).next_step();
+        assert!(said.starts_with(step), "{said}");
+    }
+}
+
+#[test]
+fn a_certificate_is_a_note_before_it_expires_and_then_forbids_a_stop() {
+    let day = Duration::from_secs(24 * 3600);
+    let cases = [
+        (day * 15, None),
+        (day * 14, Some(Level::Note)),
+        (Duration::ZERO, Some(Level::Degraded)),
+    ];
+    for (valid_for, level) in cases {
+        let mut bench = Bench::new(&[1, 2, 3]);
+        let copies = &mut bench.report(3).copies;
+        let troubles = &mut copies.entry(CopyId::CATALOG).or_default().notes.troubles;
+        troubles.0.extend(Trouble::of_certificate(valid_for));
+        let health = bench.health();
+        assert_eq!(health.findings.first().map(|finding| finding.level), level);
+        assert_eq!(health.ok_to_stop(NodeId(3)).is_err(), valid_for.is_zero());
+        assert_eq!(health.ok_to_stop(NodeId(2)), Ok(()));
+    }
+}
+
+#[test]
+fn the_health_has_a_note_well_before_the_limit_of_logs() {
+    let mut bench = Bench::new(&[1, 2, 3]);
+    let has_note = |bench: &Bench| {
+        let notes = bench.health_without_planning().notes;
+        notes.concat().contains("creates none beyond 4000")
+    };
+    for number in 2..3600 {
+        let log = Arc::clone(&bench.catalog.logs[&COPY.log]);
+        bench.catalog.logs.insert(LogId::new(number), log);
+    }
+    assert!(!has_note(&bench));
+    bench.catalog.last_log = LogId::new(3599);
+    bench.order(Order::create("b", "k", LogSpec::default()));
+    assert!(has_note(&bench));
+}

@@ -16,6 +16,8 @@ pub(crate) const SILENCE: Duration = Duration::from_secs(3);
 /// Time without progress, or without a leader, after which a copy says so. A live copy has applied
 /// all that was committed this long ago.
 pub(crate) const STALL: Duration = Duration::from_secs(5);
+/// Time after which a new log that does not serve is down. It counts from the last progress.
+pub(crate) const FOUNDING: Duration = Duration::from_secs(10);
 /// Time for which a copy has to be live before its earlier troubles are forgotten.
 pub(crate) const STABLE: Duration = Duration::from_secs(10);
 /// Number of crashes, without such a time between them, that make a crash loop.

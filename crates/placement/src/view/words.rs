@@ -78,11 +78,37 @@ fn add_copies(logs: &[LogId], drained: Option<NodeId>, lacks_host: bool) -> Vec<
     }
 }
 
+/// Returns `true` if a copy stays closed because processes have ended within its command.
+fn is_blamed(why: &str) -> bool {
+    why.contains("the process has ended")
+}
+
+/// Returns `true` if a copy has halted for a reason that neither space nor a repair can mend.
+fn is_fault_of_program(why: &str) -> bool {
+    is_blamed(why) || why.contains("panicked")
+}
+
+/// Returns the step for a copy that may have been blamed for a kill.
+fn retry(log: LogId, why: &str) -> Option<Step> {
+    is_blamed(why).then_some(Step::Retry(log))
+}
+
+/// Returns the steps for a log that has halted on all its `hosts`.
+fn leave_halt(log: LogId, hosts: &Hosts, why: &str) -> impl Iterator<Item = Step> + use<> {
+    let of_disk = (!is_fault_of_program(why)).then(|| Step::ByHand(OTHER_HALTS.to_owned()));
+    let hosts = hosts.clone();
+    let harmless = of_disk.into_iter().chain(retry(log, why));
+    harmless.chain([Step::SkipFailing { log, hosts }])
+}
+
 table! {
     impl Trouble(log: LogId, hosts: &Hosts, is_shared: bool);
     ---
     Self::Halted { why, .. } if is_shared => "halted", "it has failed on {hosts}: {why}",
-        steps: [Step::SkipFailing { log, hosts: hosts.clone() }];
+        steps: leave_halt(log, hosts, why);
+    Self::Halted { why, .. } if is_fault_of_program(why) => "halted",
+        "the copy on {hosts} has failed: {why}",
+        steps: retry(log, why), by_hand: "restart {hosts} with a program that applies this command";
     Self::Halted { why, .. } => "halted", "the copy on {hosts} has failed: {why}",
         by_hand: "{OTHER_HALTS}. Otherwise restart {hosts} with a program that applies this command";
     Self::Hangs if is_shared => "hangs",
@@ -112,7 +138,16 @@ table! {
         by_hand: "wait until {hosts} has taken them, before you stop another host";
     Self::Slow { kind } => "slow_machine",
         "a slow command or query of {kind:?} has held up other work on {hosts}",
-        by_hand: "set `MAY_BE_SLOW` in the machine {kind:?}";
+        steps: [Step::DeclareSlow(kind.clone())];
+    Self::WakeupStuck => "wakeup_stuck",
+        "a timer of its state machine stays overdue, so {hosts} adds an entry each second",
+        by_hand: "correct the state machine, so that it removes or moves each timer that is due";
+    Self::CertificateExpires { days } => "certificate_expires",
+        "a certificate of {hosts} expires within {days} day(s)",
+        by_hand: "replace its files on {hosts}, which needs no restart";
+    Self::CertificateExpired => "certificate_expired",
+        "a certificate of {hosts} has expired, so new connections fail",
+        by_hand: "replace its files on {hosts}, and do not stop {hosts} before";
     Self::ArchiveBehind { seconds, why } => "archive_behind",
         "its archive is over {seconds} s behind on {hosts}: {why}",
         by_hand: "check that {hosts} can list, read and write the store, and quickly enough";
@@ -178,6 +213,8 @@ table! {
         steps: reach(hosts.clone());
     Self::CrashLoop => "crash_loop", "{hosts} is in a crash loop",
         by_hand: "read the log output of {hosts}";
+    Self::Failed(why) if is_blamed(why) => "failed", "it has failed on {hosts}: {why}",
+        steps: retry(log, why), by_hand: "restart {hosts} with a corrected program";
     Self::Failed(why) if is_shared => "failed", "it has failed on {hosts}: {why}",
         by_hand: "read the log output of {hosts}, and remove the cause. Keep the directories";
     Self::Failed(why) => "failed", "the copy on {hosts} has failed: {why}",
@@ -368,6 +405,10 @@ table! {
         "{logs} two copies and none to spare, so a write needs both hosts",
         steps: add_copies(named, *drained, *lacks_host);
 
+    Self::ManyLogs { present, most } => "many_logs",
+        "the cluster has {present} logs, and creates none beyond {most}",
+        by_hand: "drop logs that are not needed, or give new ones to another cluster";
+
     Self::InheritedCatalog => "older_release", "nothing moves until all members are updated",
         by_hand: "drain those that are dead";
     Self::FrozenSlots { host, slots } => "frozen_slots",
@@ -422,7 +463,7 @@ table! {
         steps: [Step::Start(only(*host))], by_hand: "rescue the log";
     Self::Promotion(host) => "", ". It has no primary",
         steps: [Step::StartPrimary, Step::Promote { log, host: *host }];
-    Self::AwaitsRescue => "", ", but only a rescue can end that", steps: [Step::SeeQuorum];
+    Self::AwaitsRescue => "", ", but only a rescue can end that", steps: [Step::SeeRescue];
 }
 
 impl Cause {
@@ -471,10 +512,15 @@ impl Finding {
             words.steps.retain(|step| !matches!(step, Step::ByHand(_)));
             words.steps.push(Step::ByHand(own));
         }
+        if self.is_host_running {
+            words.steps.retain(|step| !matches!(step, Step::Start(_)));
+        }
         if let Some(remedy) = self.remedy {
             let Words { what, steps, .. } = remedy.words(log);
             words.what += &what;
-            if matches!(self.trouble(), Some(Trouble::DiskHangs | Trouble::Deaf)) {
+            if matches!(self.trouble(), Some(Trouble::DiskHangs | Trouble::Deaf))
+                || (self.is_host_running && steps.iter().any(Step::is_for_silent_host))
+            {
                 // That host runs.
                 let others = steps.into_iter().filter(|step| !step.is_for_silent_host());
                 words.steps.extend(others);

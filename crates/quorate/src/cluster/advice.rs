@@ -13,10 +13,11 @@ impl Wording for Calls {
             Step::Verify => {
                 format!("{plain}, and `Archive::verify` names the moments that are left")
             }
-            Step::SkipFailing { hosts, .. } => format!(
-                "{plain}. Otherwise call `Cluster::skip_command`, which shows this command, \
-                 and can restore the log without it. Or correct the state machine, and restart \
-                 {hosts} with it, never two at once. Keep the directories: no data is lost"
+            Step::DeclareSlow(kind) => format!("set `MAY_BE_SLOW` in the machine {kind:?}"),
+            Step::Retry(_) => "call `Cluster::retry_log` if the command is not to blame".to_owned(),
+            Step::SkipFailing { .. } => format!(
+                "call `Cluster::skip_command`, which shows this command, and can restore the log \
+                 without it. Or {plain}"
             ),
             Step::SkipHanging { hosts, .. } => format!(
                 "{plain}. Otherwise call `Cluster::skip_command`, which \

@@ -120,6 +120,7 @@ impl Factory {
             folder,
             factory: self.clone(),
             last_command: Position::ZERO,
+            is_held_back: false,
         }
     }
 

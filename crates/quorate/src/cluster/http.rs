@@ -80,7 +80,7 @@ impl Cluster {
             };
             let sample = HostSample::take(&self.0.host, form, &scope_of).await;
             #[cfg(feature = "tls")]
-            let Certificates(hosts, clients) = self.0.certificates.clone();
+            let super::certificates::Certificates(hosts, clients) = self.0.certificates.clone();
             let text = spawn_blocking(move || {
                 let mut metrics = Metrics::default();
                 metrics.health(&health, form);
@@ -152,11 +152,3 @@ impl ClusterSite for HostSite {
         })
     }
 }
-
-/// TLS of the port for hosts, and of that for clients.
-#[cfg(feature = "tls")]
-#[derive(Clone)]
-pub(super) struct Certificates(
-    pub(super) quorate_transport::Network,
-    pub(super) Option<quorate_transport::ServerTls>,
-);

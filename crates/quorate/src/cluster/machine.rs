@@ -21,7 +21,7 @@ use quorate_node::runtime::tasks::leave_worker;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
 use super::factory::Factory;
-use super::stops::{FENCED, Guard, Work};
+use super::stops::{FENCED, Guard, HELD_BACK, Work};
 use crate::remote::machine::encode_answer;
 
 type Batches<'a> = &'a mut dyn Iterator<Item = (ApplyContext, Batch)>;
@@ -36,10 +36,12 @@ pub(super) struct AnyMachine {
     pub(super) factory: Factory,
     /// Index of the last command since it was made, which tells one snapshot from another.
     pub(super) last_command: Position,
+    /// `true` once it has halted before a banned command.
+    pub(super) is_held_back: bool,
 }
 
 impl AnyMachine {
-    /// Applies a command through the guard. Returns `None` if that leaves it out.
+    /// Applies a command through the guard. Returns `None` if that leaves it out, or holds it back.
     #[inline]
     fn run_command<T>(
         &mut self,
@@ -50,9 +52,12 @@ impl AnyMachine {
         let guard = &self.factory.guard;
         if guard.leaves_out(at.position, command) {
             return None;
+        } else if guard.holds_back(at.position, command) {
+            self.is_held_back = true;
+            return None;
         }
         self.last_command = at.position;
-        let applied = guard.apply(at.position, || apply(&mut *self.inner));
+        let applied = guard.apply(at.position, command, || apply(&mut *self.inner));
         guard.on_applied(at.position, self.inner.halted());
         Some(applied)
     }
@@ -112,6 +117,7 @@ macro_rules! erase {
             ) -> Option<AnyReply>;
             fn reject_above(&self, command: &[u8], common: u16) -> Option<AnyReply>;
             fn read_stored_reply(&self, stored: &[u8]) -> Option<AnyReply>;
+            fn check_command(&self, command: &[u8]) -> Result<(), RequestError>;
             fn halted(&self) -> Option<&str>;
             fn replay(&mut self, batches: Batches<'_>) -> Option<(ApplyContext, Batch)>;
             fn apply_switch(&mut self, at: ApplyContext, version: u16);
@@ -151,6 +157,10 @@ macro_rules! erase {
 
             fn read_stored_reply(&self, stored: &[u8]) -> Option<AnyReply> {
                 self.0.read_stored_reply(stored).map(AnyReply::of::<S>)
+            }
+
+            fn check_command(&self, command: &[u8]) -> Result<(), RequestError> {
+                self.0.check_command(command)
             }
 
             fn halted(&self) -> Option<&str> {
@@ -204,9 +214,14 @@ macro_rules! erase {
                 reply.unwrap_or_else(|| AnyReply(Box::new(NoReply)))
             }
 
+            fn check_command(&self, command: &[u8]) -> Result<(), RequestError> {
+                self.factory.guard.check(command)?;
+                self.inner.check_command(command)
+            }
+
             fn halted(&self) -> Option<&str> {
                 let fenced = || self.factory.guard.is_fenced().then_some(FENCED);
-                self.inner.halted().or_else(fenced)
+                self.inner.halted().or(self.is_held_back.then_some(HELD_BACK)).or_else(fenced)
             }
 
             fn replay(&mut self, batches: Batches<'_>) -> Option<(ApplyContext, Batch)> {
@@ -293,7 +308,6 @@ macro_rules! erase {
 erase! {
     fn prefetch(&self, commands: &[&[u8]]);
     fn snapshot_bytes(&self) -> Option<u64>;
-    fn check_command(&self, command: &[u8]) -> Result<(), RequestError>;
     fn adds_data(&self, command: &[u8]) -> bool;
     fn switch_in(&self, command: &[u8]) -> Option<u16>;
     fn command_version(&self) -> u16;

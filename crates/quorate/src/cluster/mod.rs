@@ -11,6 +11,8 @@ mod advice;
 pub mod archive;
 mod backup;
 mod builds;
+#[cfg(feature = "tls")]
+mod certificates;
 mod config;
 mod error;
 mod factory;
@@ -98,8 +100,8 @@ struct Handle {
     timeouts: SessionConfig,
     front: Arc<Front>,
     logs: Arc<Logs>,
-    #[cfg(all(feature = "metrics", feature = "tls"))]
-    certificates: http::Certificates,
+    #[cfg(feature = "tls")]
+    certificates: certificates::Certificates,
     transport: Transport,
     readiness: Readiness,
     #[cfg(feature = "archive")]
@@ -153,6 +155,7 @@ impl Cluster {
             view,
             service: ServiceTracker::new(id),
             stops: Arc::clone(&stops),
+            certificate_valid_for: None,
             #[cfg(feature = "archive")]
             archiver: archiver.clone(),
         };
@@ -175,8 +178,8 @@ impl Cluster {
             console: OnceLock::new(),
             timeouts,
             front,
-            #[cfg(all(feature = "metrics", feature = "tls"))]
-            certificates: http::Certificates(network.clone(), config.port.tls.clone()),
+            #[cfg(feature = "tls")]
+            certificates: certificates::Certificates(network.clone(), config.port.tls.clone()),
             logs: Logs::new(Hosts::new(
                 config.client,
                 Some((Arc::clone(&service), id, network)),
@@ -189,6 +192,8 @@ impl Cluster {
             stop,
             ended,
         };
+        #[cfg(feature = "tls")]
+        spawn(handle.certificates.clone().watch(driver.asker()));
         let ports = serve(service, listener, host, config.port);
         // A task of its own, so that the logs are also stopped after its panic.
         let running = spawn(run(driver, ports, stopping).in_current_span());
@@ -306,7 +311,8 @@ impl Cluster {
     }
 
     /// Checks that this host can stop now without stopping a log: each of its logs keeps a quorum
-    /// of live copies that hear each other. It waits for new reports of the other hosts, up to 5 s.
+    /// of live copies that hear each other. It waits up to 5 s for new reports of the other hosts,
+    /// and for logs that were just created.
     ///
     /// The answer reserves nothing, and holds for one stop. Ask again before the next host stops.
     ///

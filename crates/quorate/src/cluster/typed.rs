@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::NodeId;
@@ -58,6 +59,8 @@ pub(super) struct Typed {
     pub(super) view: watch::Sender<View>,
     pub(super) service: ServiceTracker,
     pub(super) stops: Arc<Stops>,
+    /// Time until the first certificate of this host expires, if it has any.
+    pub(super) certificate_valid_for: Option<Duration>,
     #[cfg(feature = "archive")]
     pub(super) archiver: Option<Arc<super::archive::Archiver>>,
 }
@@ -179,7 +182,7 @@ impl Program for Typed {
         // The catalog runs no code of the program.
         let guard = match id {
             CopyId::CATALOG => Ok(Arc::default()),
-            _ => self.stops.admit(id),
+            _ => self.stops.admit(id, &opening.kind),
         };
         let timing = self
             .catalog_timing
@@ -248,6 +251,7 @@ impl Program for Typed {
             state.copy.archive = Some(archiver.status(id).into());
         }
         let Receiver::Clients { factory, kind, .. } = copy else {
+            state.copy.certificate_valid_for = self.certificate_valid_for;
             return;
         };
         #[cfg(feature = "simulation")]

@@ -4,10 +4,11 @@
 //! `wall_clocks` compares the clocks of all voters, and the leader steers log time towards their median.
 //!
 //! If something expires while nobody writes, the leader proposes a no-op with a later stamp ([`Replica::flush`] calls
-//! `advance_time`).
+//! `advance_time`). `wakeup` says when the state machine needs that.
 
 mod clock;
 pub(crate) mod timekeeping;
+pub(crate) mod wakeup;
 pub(crate) mod wall_clocks;
 
 use core::time::Duration;
@@ -22,6 +23,14 @@ use super::event::{Clock, Effects};
 
 /// Time before an expiry from which on a leader keeps looking for it. A rest is shorter.
 const NEAR_MILLIS: u64 = 5_000;
+
+/// No-op by which a leader advances log time.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Noop {
+    stamp: Timestamp,
+    /// Time of the next one. Expiries that are close together share an entry.
+    next: Instant,
+}
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Returns the current log time. A leader stamps entries with it.
@@ -125,36 +134,55 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Returns the time at which this leader looks again whether something has expired.
     pub(crate) fn expiry_deadline(&self) -> Option<Instant> {
+        if self.failed_command().is_some() {
+            return self.leading.advance;
+        } else if self.has_noop_left_overdue() {
+            return Some(Instant::ZERO);
+        }
         let is_near = |at| at <= self.time.log_time.last().plus_millis(NEAR_MILLIS);
         let is_needed =
             |_: &Instant| !self.is_vouched_for() || self.state.next_expiry().is_some_and(is_near);
         self.leading.advance.filter(is_needed)
     }
 
+    /// Returns `true` if the last no-op is applied, and the machine needs another one at once.
+    fn has_noop_left_overdue(&self) -> bool {
+        let is_applied = |noop: Noop| noop.stamp <= self.state.bookkeeping.time;
+        self.leading.noop.is_some_and(is_applied) && self.state.wakeup().is_overdue()
+    }
+
     /// Proposes a no-op to advance log time if something expires and no command comes.
     pub(crate) fn advance_time(&mut self, clock: Clock, out: &mut Effects<L, S>) {
         let time = self.log_time(clock);
-        let waiting = self.leading.advance.is_some_and(|again| again > clock.now);
-        if !self.leads() || waiting {
+        if !self.leads() {
             return;
         } else if self.failed_command().is_some() {
             // Nothing expires any more, and a deadline that stayed would keep the driver busy.
             self.leading.advance = None;
             return;
         }
-        let due = |at| at <= time && at > self.state.bookkeeping.time;
+        if self.leading.noop.is_some_and(|noop| noop.next > clock.now)
+            && !self.has_noop_left_overdue()
+        {
+            return;
+        }
+        self.leading.noop = None;
+        let next = clock.now + self.config.retry_interval;
         self.leading.advance = match self.state.next_expiry() {
-            Some(at) if due(at) => {
+            Some(at) if at <= time => {
                 // A rejected no-op is repeated after the same time as an accepted one.
                 self.propose(clock, Batch::noop(time), out);
                 // A leader may step down in any step, and nothing would end this wait then.
-                self.leads().then(|| clock.now + self.config.retry_interval)
+                self.leading.noop = self.leads().then_some(Noop { stamp: time, next });
+                self.leading.noop.map(|noop| noop.next)
             }
-            Some(at) if at > time => {
-                let ahead = Duration::from_millis(at.0 - time.0);
-                Some(clock.now + ahead.min(self.config.retry_interval))
+            Some(at) => {
+                // A deadline that moved with each flush would make the driver set its timer anew.
+                let planned = self.leading.advance.filter(|planned| *planned > clock.now);
+                let ahead = Duration::from_millis(at.0 - time.0).min(self.config.retry_interval);
+                Some(planned.unwrap_or(next).min(clock.now + ahead))
             }
-            Some(_) | None => None,
+            None => None,
         };
     }
 }

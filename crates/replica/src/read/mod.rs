@@ -242,7 +242,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return Ok(false);
         }
         let time = self.log_time(clock);
-        let end = self.state.machine.wakeup().filter(|end| *end <= time);
+        let end = self.state.wakeup().due().filter(|end| *end <= time);
         if end.is_none_or(|end| self.time.reads.shows(end)) {
             return Ok(false);
         }

@@ -1,10 +1,24 @@
 //! Conditions under which a leader rests while hosts vouch for its followers.
 
+use core::time::Duration;
+
 use quorate_core::{Instant, Message, NodeId, Position, Relation, ReplicatedLog, StateMachine};
 
 use super::Rest;
 use super::vouched::{Need, PERIOD, Word};
 use crate::{Replica, crowd};
+
+/// Time after which followers that lag, and store nothing, no longer keep their leader awake. Their
+/// disk may hang for hours. They still get the heartbeats of a rest, and each answer is acted on.
+const STUCK_AFTER: Duration = Duration::from_secs(10);
+
+/// Distance of the followers that are heard from the end of the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Lag {
+    last: Position,
+    /// Sum of the entries that they lack.
+    entries: u64,
+}
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     pub(super) fn need_of_leader(&mut self, now: Instant, has_work: bool) -> Need {
@@ -18,7 +32,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             || !self.reads.questions.is_empty()
             // It has yet to hand over.
             || !self.log.configuration().votes(own)
-            || (self.rest).has_lagging_follower(self.leading.status.last, &self.log);
+            || (self.rest).has_lagging_follower(now, self.leading.status.last, &self.log);
         let words = self.rest.vouched.peers.values();
         if self.log.elects() && !self.rest.hears_quorum(own, &self.log) {
             let silent = words.filter(|word| word.is_silent).map(|word| word.heard);
@@ -66,11 +80,23 @@ impl<M: Message> Rest<M> {
         all_heard.max(self.vouched.sent_at) + PERIOD
     }
 
-    fn has_lagging_follower(&self, last: Position, log: &impl ReplicatedLog) -> bool {
+    /// Returns `true` if a follower that is heard lacks entries, unless that has long not changed.
+    fn has_lagging_follower(
+        &mut self,
+        now: Instant,
+        last: Position,
+        log: &impl ReplicatedLog,
+    ) -> bool {
         let peers = log.peers();
-        peers
-            .iter()
-            .any(|peer| peer.matched != last && self.hears_follower(peer.id))
+        let heard = peers.iter().filter(|peer| self.hears_follower(peer.id));
+        let entries = heard
+            .map(|peer| last.get().abs_diff(peer.matched.get()))
+            .sum();
+        let lag = Lag { last, entries };
+        let unchanged = self.vouched.lag.filter(|(former, _)| *former == lag);
+        let since = unchanged.map_or(now, |(_, since)| since);
+        self.vouched.lag = Some((lag, since));
+        entries > 0 && now.since(since) < STUCK_AFTER
     }
 
     fn hears_quorum(&self, own: NodeId, log: &impl ReplicatedLog) -> bool {

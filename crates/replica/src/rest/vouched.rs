@@ -20,6 +20,7 @@ use quorate_core::{
     SenderInfo, Serial, StateMachine, Status,
 };
 
+use super::leader::Lag;
 use super::{Rest, SILENCE};
 use crate::event::{Effect, Effects};
 use crate::view::LogView;
@@ -90,6 +91,8 @@ pub(super) struct Vouched {
     pub(super) led_at: Instant,
     /// Time at which a follower asks next.
     pub(super) ask_at: Option<Instant>,
+    /// Lag of the followers of a leader, and the time since which it is the same.
+    pub(super) lag: Option<(Lag, Instant)>,
 }
 
 impl Vouched {

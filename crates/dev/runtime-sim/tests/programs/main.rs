@@ -22,6 +22,8 @@ mod managed;
 mod members;
 mod process;
 mod queue;
+mod sign_ups;
 mod stopped_logs;
+mod timers;
 
 use quorate::simulation::Outcome as Result;

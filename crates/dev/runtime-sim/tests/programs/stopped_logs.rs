@@ -9,7 +9,8 @@ use futures_util::future::join_all;
 use quorate::archive::{Archive, Offline};
 use quorate::simulation::{Outcome, SimulatedHost, Simulation, simulate};
 use quorate::{
-    ClientError, Cluster, ClusterConfig, Health, LogSpec, NodeId, ReadCopies, Skip, decode_command,
+    ClientError, Cluster, ClusterConfig, ErrorKind, Health, LogSpec, NodeId, ReadCopies, Skip,
+    decode_command,
 };
 use quorate_runtime_sim::fragile::{Bug, Fragile, hits, set_bugs};
 use quorate_runtime_sim::store::FaultyStore;
@@ -141,6 +142,7 @@ fn stop_and_skip(world: &mut Simulation, policy: &'static str, bug: Bug) {
     let told = health(world);
     assert!(told.log("b").unwrap().serves && !told.log("a").unwrap().serves);
     assert_has(&told.to_string(), "`Cluster::skip_command`");
+    assert!(!told.to_string().contains("full disk"), "{told}");
     let (index, text) = world.on(3, async |cluster| {
         let skip = cluster.skip_command("a").await?;
         Ok((skip.commands()[0].position, skip.to_string()))
@@ -689,5 +691,123 @@ fn a_skip_is_refused_if_a_host_without_a_fence_returns_while_the_others_set_thei
         world.heal();
         let error = world.on(2, async |_| Ok(confirmed.await?.unwrap_err()));
         assert_has(&error.to_string(), "its hosts have changed");
+    });
+}
+
+/// Sends the bad command to a log through a host. Returns `true` if it is refused.
+fn is_refused(world: &mut Simulation, host: u64, name: &'static str) -> bool {
+    world.on(host, async move |cluster| {
+        let outcome = execute(&cluster, name, BAD).await;
+        let error = outcome
+            .err()
+            .and_then(|error| error.downcast::<ClientError>().ok());
+        Ok(error.is_some_and(|error| error.kind() == ErrorKind::Refused))
+    })
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_skipped_command_is_refused_in_its_log_until_a_retry_or_another_program() {
+    for is_retried in [true, false] {
+        simulate([0], |world| {
+            begin_on(world, 4, "raft");
+            set_bugs(&[(BAD, Bug::Panics)]);
+            send(world, BAD);
+            until_calm(world);
+            assert_eq!(skip(world), (vec![BAD], Ok(())));
+            set_bugs(&[]);
+            restart_all(world);
+            world.settle();
+            // One of these hosts had no copy at the time of the skip.
+            for hosts in [[1, 2, 3], [4, 3, 2]] {
+                world.on(1, async move |cluster| {
+                    Ok(cluster.move_to("a", &hosts.map(NodeId)).await?)
+                });
+                world.settle();
+                assert!((1..=4).all(|host| is_refused(world, host, "a")));
+            }
+            add(world, "b", BAD);
+
+            if is_retried {
+                world.on(1, async |cluster| Ok(cluster.retry_log("a").await?));
+            } else {
+                (1..=4).for_each(|host| world.update(host, program));
+            }
+            add(world, "a", BAD);
+            assert_eq!(numbers(world, "a"), [1, 2, BAD]);
+        });
+    }
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn one_command_in_many_logs_ends_each_host_only_a_few_times() {
+    const TENANTS: [&str; 7] = ["a", "c", "d", "e", "f", "g", "h"];
+    simulate([0], |world| {
+        begin(world, "raft");
+        for name in TENANTS {
+            world.on(1, async move |cluster| {
+                Ok(cluster.create::<Fragile>(name, LogSpec::default()).await?)
+            });
+            add(world, name, BAD);
+        }
+        world.wait(SECOND * 40);
+        set_bugs(&[(BAD, Bug::Aborts)]);
+        restart_all(world);
+        until_calm(world);
+        assert!(hits() <= 3 * 4, "the hosts have ended {} times", hits());
+        assert!(is_refused(world, 1, "b"));
+        add(world, "b", 3);
+
+        let told = health(world);
+        let is_held = |name: &&str| {
+            let outage = told.log(name).unwrap().outage();
+            outage.unwrap().contains("held back")
+        };
+        let held: Vec<_> = TENANTS.into_iter().filter(is_held).collect();
+        let (skipped, retried) = (held[0], held[1]);
+        world.on(2, async move |cluster| {
+            let skip = cluster.skip_command(skipped).await?;
+            assert_eq!(shown(&skip), [BAD]);
+            Ok(skip.confirm().await?)
+        });
+        add(world, skipped, 3);
+
+        set_bugs(&[]);
+        world.on(2, async move |cluster| {
+            Ok(cluster.retry_log(retried).await?)
+        });
+        world.wait(SECOND * 15);
+        assert_eq!(numbers(world, retried).last(), Some(&BAD));
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_start_is_not_survived_while_a_command_still_runs() {
+    simulate([0], |world| {
+        begin_on(world, 1, "raft");
+        world.wait(SECOND * 40);
+        set_bugs(&[(BAD, Bug::Hangs)]);
+        send(world, BAD);
+        // The command ends the process only after a minute, so the next one has to note its calls.
+        world.wait(SECOND);
+        world.crash(1);
+        world.heal();
+        world.wait(SECOND * 60);
+        set_bugs(&[(BAD, Bug::Aborts)]);
+        world.crash(1);
+        world.heal();
+        until_calm(world);
+        assert_eq!(hits(), 2);
     });
 }

@@ -90,8 +90,11 @@ const isMove = ({ cause, log }) => cause === "moving" && logsById.get(log)?.movi
 const problemOf = ({ level, cause, host }) => `${level} ${cause} ${host}`;
 const wordingOf = ({ what, next_step }) => `${what}\n${next_step}`;
 
+/** A log that is only new, or between two leaders, has a note and no problem. */
+const isDown = (log) => !log.serves && (log.findings.length === 0 || log.findings.some(isProblem));
+
 function stateOf(log) {
-  if (!log.serves) return { tone: "bad", state: "no writes" };
+  if (!log.serves) return { tone: isDown(log) ? "bad" : "busy", state: "no writes" };
   const worst = log.findings.find(isProblem);
   if (worst) return { tone: LEVELS[worst.level], state: worst.level };
   if (log.live_copies < log.wanted_copies) return { tone: "warn", state: "lacks copies" };
@@ -102,7 +105,7 @@ function stateOf(log) {
 }
 
 function verdict() {
-  const stopped = logs.filter((log) => !log.serves).length;
+  const stopped = logs.filter(isDown).length;
   if (stopped > 0) {
     const title = `${counted(stopped, "log takes", "logs take")} no writes`;
     return { tone: "bad", title, text: "The reasons are below." };

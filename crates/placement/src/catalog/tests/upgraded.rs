@@ -531,3 +531,21 @@ fn version_3_has_these_bytes() {
         Some(catalog)
     );
 }
+
+#[test]
+fn from_version_4_on_a_replacement_has_room_and_a_name_of_its_own() {
+    let create = |name: &str| Order::create(name, "k", LogSpec::default());
+    let mut catalog = with_default_log(3, true);
+    catalog.accept((1..Catalog::LOGS_MAX).map(|number| create(&number.to_string())));
+    assert!(catalog.order(replacement(LOG)).is_err());
+
+    catalog.accept([Order::RememberPolicies, Order::UpgradeToFourth]);
+    catalog.accept((1..=32).map(|number| replacement(LogId(number))));
+    assert!(catalog.order(replacement(LogId(33))).is_err());
+    assert!(catalog.order(create("more")).is_err());
+
+    catalog.accept([Order::Drop(LogId(40))]);
+    let refusal = catalog.order(create("50 (restoring)"));
+    assert!(refusal.is_err_and(|why| why.contains("reserved")));
+    catalog.accept([create("more")]);
+}

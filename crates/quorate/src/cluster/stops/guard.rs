@@ -7,13 +7,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{Halted, Position};
+use quorate_core::{Halted, Position, RequestError};
 use quorate_engine::panic_message;
 use quorate_node::runtime::lock;
 use quorate_placement::CopyId;
 use tokio::time::Instant;
 
-use super::notes::Notes;
+use super::HELD_BACK;
+use super::bans::{Fingerprint, SharedBans};
+use super::notes::{Noted, Notes};
 use super::record::{Call, Work};
 
 /// Commands that a state is built without. One that has no bytes here is left out whatever it is.
@@ -24,8 +26,15 @@ pub(in crate::cluster) type LeftOut = BTreeMap<Position, Option<Bytes>>;
 pub(in crate::cluster) struct Guard {
     /// `None` outside a host.
     notes: Option<(CopyId, Arc<Notes>)>,
+    /// Kind of its state machine.
+    kind: String,
+    bans: Arc<SharedBans>,
+    /// Last command that it has held back.
+    held_back: Mutex<Option<Fingerprint>>,
     left_out: LeftOut,
     is_of_build: bool,
+    /// Number of the calls that run now, apart from commands.
+    other_calls: AtomicU64,
     /// Index of the last command that a machine has applied.
     applied: AtomicU64,
     /// Index of the command that runs now, or zero.
@@ -38,19 +47,36 @@ pub(in crate::cluster) struct Guard {
     is_fenced: AtomicBool,
 }
 
+/// Call that counts as running until this is dropped, also by a panic.
+struct Counted<'a>(&'a AtomicU64);
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 impl Guard {
-    pub(super) fn of_copy(copy: CopyId, notes: Arc<Notes>) -> Self {
+    pub(super) fn of_copy(
+        copy: CopyId,
+        kind: &str,
+        notes: Arc<Notes>,
+        bans: Arc<SharedBans>,
+    ) -> Self {
         Self {
             notes: Some((copy, notes)),
+            kind: kind.to_owned(),
+            bans,
             ..Self::default()
         }
     }
 
     pub(super) fn of_build(copy: CopyId, notes: Arc<Notes>, left_out: LeftOut) -> Self {
         Self {
+            notes: Some((copy, notes)),
             left_out,
             is_of_build: true,
-            ..Self::of_copy(copy, notes)
+            ..Self::default()
         }
     }
 
@@ -64,7 +90,9 @@ impl Guard {
 
     /// Returns `true` unless it has to see each command by itself.
     pub(in crate::cluster) fn allows_batches(&self) -> bool {
-        !self.leaves_any_out() && self.notes.as_ref().is_none_or(|(_, notes)| !notes.is_on())
+        !self.leaves_any_out()
+            && !self.bans.holds_any_back()
+            && self.notes.as_ref().is_none_or(|(_, notes)| !notes.is_on())
     }
 
     pub(in crate::cluster) fn leaves_any_out(&self) -> bool {
@@ -77,26 +105,77 @@ impl Guard {
         meant.is_some_and(|meant| meant.as_ref().is_none_or(|meant| meant == command))
     }
 
-    /// Makes a call of the state machine.
+    /// Refuses a new command that is banned.
+    #[inline]
+    pub(in crate::cluster) fn check(&self, command: &[u8]) -> Result<(), RequestError> {
+        let fingerprint = || Fingerprint::of(&self.kind, command);
+        match &self.notes {
+            Some((copy, _)) if self.bans.refuses(copy.log, fingerprint) => {
+                Err(RequestError::BANNED)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns `true` if a stored command is banned, and records that as the failure of the copy.
+    #[inline]
+    pub(in crate::cluster) fn holds_back(&self, position: Position, command: &[u8]) -> bool {
+        if !self.bans.holds_any_back() {
+            return false;
+        }
+        let command = Fingerprint::of(&self.kind, command);
+        let is_banned = self.bans.holds_back(command);
+        if is_banned {
+            *lock(&self.held_back) = Some(command);
+            self.on_failure(position, HELD_BACK.to_owned());
+        }
+        is_banned
+    }
+
+    /// Returns the command that it has held back, if that is still banned.
+    pub(super) fn held_back(&self) -> Option<Halted> {
+        let command = (*lock(&self.held_back))?;
+        self.failure().filter(|_| self.bans.holds_back(command))
+    }
+
+    #[inline]
+    fn note(&self, work: Work, command: impl FnOnce() -> Fingerprint) -> Option<Noted<'_>> {
+        let (copy, notes) = self.notes.as_ref().filter(|(_, notes)| notes.is_on())?;
+        Some(notes.begin(Call { copy: *copy, work }, command()))
+    }
+
+    /// Makes a call of the state machine that is no command.
     #[inline]
     pub(in crate::cluster) fn run<T>(&self, work: Work, call: impl FnOnce() -> T) -> T {
-        let _noted = match &self.notes {
-            Some((copy, notes)) if notes.is_on() => Some(notes.begin(Call { copy: *copy, work })),
-            _ => None,
-        };
+        self.other_calls.fetch_add(1, Ordering::Relaxed);
+        let _counted = Counted(&self.other_calls);
+        let _noted = self.note(work, || Fingerprint::NONE);
         call()
+    }
+
+    pub(super) fn is_in_other_call(&self) -> bool {
+        self.other_calls.load(Ordering::Relaxed) > 0
     }
 
     /// Applies a command. A panic is recorded, and passed on.
     #[inline]
-    pub(in crate::cluster) fn apply<T>(&self, position: Position, apply: impl FnOnce() -> T) -> T {
+    pub(in crate::cluster) fn apply<T>(
+        &self,
+        position: Position,
+        command: &[u8],
+        apply: impl FnOnce() -> T,
+    ) -> T {
         self.running.store(position.get(), Ordering::Relaxed);
-        let work = if self.is_of_build {
-            Work::Rebuild(position)
-        } else {
-            Work::Command(position)
-        };
-        let applied = catch_unwind(AssertUnwindSafe(|| self.run(work, apply)));
+        let applied = catch_unwind(AssertUnwindSafe(|| {
+            let _noted = if self.is_of_build {
+                self.note(Work::Rebuild(position), || Fingerprint::NONE)
+            } else {
+                self.note(Work::Command(position), || {
+                    Fingerprint::of(&self.kind, command)
+                })
+            };
+            apply()
+        }));
         #[cfg(feature = "simulation")]
         quorate_node::runtime::simulated::pass_standstill();
         self.running.store(0, Ordering::Relaxed);

@@ -5,7 +5,8 @@
 //! **Name it.** All calls of a state machine pass the `guard` of its copy, which sees a panic or a
 //! hang. If a process ends soon after its start, the next one writes `notes` of its calls. A call
 //! within which the process has ended is a suspect. If it ends there again, the `record` blames the
-//! call, and its copy stays closed. So the other logs serve.
+//! call, and its copy stays closed. So the other logs serve. `bans` keep the same bytes from stopping
+//! the process or the log once more.
 //!
 //! **Go on without it.** `skip` has the calls of the operator, and replaces the log as a restore does:
 //!
@@ -15,6 +16,7 @@
 //! 3. Only then are the `remains` of all copies read. Their `tail`s together have each committed entry.
 //! 4. This host builds the state from them without the command, and founds the replacement with it.
 
+mod bans;
 mod guard;
 mod notes;
 mod probe;
@@ -39,6 +41,7 @@ use quorate_placement::{Catalog, CopyId, CopyState, Health, LogId, Standing};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use self::bans::{Fingerprint, SharedBans};
 pub(super) use self::guard::{Guard, LeftOut};
 use self::notes::Notes;
 pub(super) use self::record::Work;
@@ -50,7 +53,10 @@ use super::typed::Typed;
 
 /// Reason that the machines of a fenced copy give.
 pub(super) const FENCED: &str = "it is closed while its log is rebuilt without a command";
-/// Time for which all copies have caught up before a start counts as survived.
+/// Reason that a machine gives if it has halted before a banned command.
+pub(super) const HELD_BACK: &str =
+    "it is held back, because the process has ended at the same command in two other logs";
+/// Time for which all copies have caught up, and run no slow command, before a start counts as survived.
 const SURVIVED_AFTER: Duration = Duration::from_secs(30);
 /// Time after which a command that still runs is offered to the operator. The health tells of a
 /// hang after 5 s, and then the command has to be known.
@@ -87,6 +93,8 @@ impl From<Halted> for Stop {
 pub(super) struct Stops {
     dir: PathBuf,
     notes: Arc<Notes>,
+    /// The bans of the record.
+    bans: Arc<SharedBans>,
     state: Mutex<State>,
     /// Record that the disk has. `None` once the host has stopped. Its lock orders the writes.
     stored: Mutex<Option<Record>>,
@@ -123,11 +131,14 @@ impl Stops {
                 suspects = record.suspects.len(),
                 "an earlier process has ended soon after its start: noting the calls of state machines"
             );
-            notes.turn_on(record.suspects.clone());
+            notes.turn_on(record.all_suspects());
         }
+        let bans = SharedBans::default();
+        bans.set(&record.added.bans);
         let this = Arc::new(Self {
             dir,
             notes: notes.into(),
+            bans: bans.into(),
             state: Mutex::new(State {
                 record,
                 guards: BTreeMap::new(),
@@ -188,7 +199,7 @@ impl Stops {
     ///
     /// # Errors
     /// The reason for which the copy stays closed.
-    pub(super) fn admit(&self, copy: CopyId) -> Result<Arc<Guard>, String> {
+    pub(super) fn admit(&self, copy: CopyId, kind: &str) -> Result<Arc<Guard>, String> {
         let mut state = lock(&self.state);
         let blamed = state.record.blamed.iter().find(|call| call.copy == copy);
         if let Some(call) = blamed {
@@ -197,8 +208,11 @@ impl Stops {
                 .map_or_else(|| call.reason(), |halt| halt.to_string()));
         } else if state.record.fences.contains_key(&copy) {
             return Err(FENCED.to_owned());
+        } else if let Some(halt) = state.guards.get(&copy).and_then(|guard| guard.held_back()) {
+            return Err(halt.to_string());
         }
-        let new = || Guard::of_copy(copy, Arc::clone(&self.notes)).into();
+        let new =
+            || Guard::of_copy(copy, kind, Arc::clone(&self.notes), Arc::clone(&self.bans)).into();
         Ok(Arc::clone(state.guards.entry(copy).or_insert_with(new)))
     }
 
@@ -261,11 +275,35 @@ impl Stops {
         self.store_soon().await
     }
 
-    /// Lets a copy run again that was closed for a call that has ended the process.
+    /// Bans a command in the `replacement` of a log, which also keeps the bans of that log.
+    async fn ban(
+        self: &Arc<Self>,
+        former: LogId,
+        replacement: LogId,
+        command: Fingerprint,
+    ) -> io::Result<()> {
+        {
+            let mut state = lock(&self.state);
+            let bans = &mut state.record.added.bans;
+            let earlier = bans.in_one_log.get(&former).cloned().unwrap_or_default();
+            let banned = bans.in_one_log.entry(replacement).or_default();
+            banned.extend(earlier);
+            banned.insert(command);
+            self.bans.set(bans);
+        }
+        self.store_soon().await
+    }
+
+    /// Lets a copy run again that was closed for a call that has ended the process, and ends the
+    /// bans that its log is under.
     async fn retry(self: &Arc<Self>, copy: CopyId) -> io::Result<()> {
         {
             let mut state = lock(&self.state);
             state.record.retry(|id| id == copy);
+            let bans = &mut state.record.added.bans;
+            bans.in_all_logs.clear();
+            bans.in_one_log.remove(&copy.log);
+            self.bans.set(bans);
             state.further.retain(|(id, _)| *id != copy);
             self.note_calls(&mut state);
         }
@@ -288,7 +326,7 @@ impl Stops {
 
     fn note_calls(&self, state: &mut State) {
         state.start = Start::CatchingUp;
-        self.notes.turn_on(state.record.suspects.clone());
+        self.notes.turn_on(state.record.all_suspects());
     }
 
     fn add_further(&self, copy: CopyId, stop: Stop) {
@@ -316,6 +354,7 @@ impl Stops {
             state.guards.retain(|id, guard| is_used(id, guard));
         }
         if state.forget(driver, health) || has_survived {
+            self.bans.set(&state.record.added.bans);
             let this = Arc::clone(self);
             spawn_blocking(move || this.store_or_warn());
         }
@@ -338,11 +377,27 @@ impl State {
             let mut own = health.logs.iter().filter_map(|log| log.copy_on(driver.id));
             driver.keeper().is_confirmed() && own.all(|copy| copy.standing != Standing::CatchingUp)
         };
+        // The thread of a dropped log may hang for ever, and no later start repeats its command.
+        let catalog = driver.keeper().catalog();
+        let guards = self
+            .guards
+            .iter()
+            .filter(|(id, _)| catalog.log_of(**id).is_some());
+        let mut guards = guards.map(|(_, guard)| guard);
+        let is_slow =
+            |guard: &Arc<Guard>| guard.running().is_some_and(|(_, time)| time >= HANGS_AFTER);
         match self.start {
+            // That command may yet end the process, and so may one that waits behind it.
+            Start::CaughtUp(_) if guards.clone().any(is_slow) => {
+                self.start = Start::CaughtUp(Instant::now());
+            }
             Start::CatchingUp if Arc::strong_count(&self.builds) == 1 && has_caught_up() => {
                 self.start = Start::CaughtUp(Instant::now());
             }
-            Start::CaughtUp(at) if at.elapsed() >= SURVIVED_AFTER => {
+            Start::CaughtUp(at)
+                if at.elapsed() >= SURVIVED_AFTER
+                    && !guards.any(|guard| guard.is_in_other_call()) =>
+            {
                 self.start = Start::Survived;
                 return true;
             }
@@ -361,8 +416,11 @@ impl State {
         };
         self.further.retain(|(copy, _)| is_down(copy));
         let record = &mut self.record;
-        let count =
-            |record: &Record| record.suspects.len() + record.blamed.len() + record.fences.len();
+        let count = |record: &Record| {
+            let calls = record.suspects.len() + record.blamed.len();
+            calls + record.fences.len() + record.added.bans.in_one_log.len()
+        };
+        let may_exist = |log: &LogId| *log > catalog.last_log || catalog.logs.contains_key(log);
         let before = count(record);
         if self.start == Start::Survived {
             record.suspects.retain(|call| is_down(&call.copy));
@@ -370,9 +428,9 @@ impl State {
         record
             .blamed
             .retain(|call| is_here(&call.copy) || is_down(&call.copy));
+        record.added.bans.in_one_log.retain(|log, _| may_exist(log));
         record.fences.retain(|copy, replacement| {
-            let is_open = *replacement > catalog.last_log || catalog.logs.contains_key(replacement);
-            if is_open {
+            if may_exist(replacement) {
                 return true;
             } else if catalog.log_of(*copy).is_none() {
                 // A start with an older catalog would open the files of the dropped log.
@@ -383,18 +441,18 @@ impl State {
             }
             false
         });
-        count(record) != before
+        let has_changed = count(record) != before;
+        if has_changed {
+            record.forget_facts_of_other_calls();
+        }
+        has_changed
     }
 }
 
 impl Call {
-    /// Says why the copy of a blamed call stays closed. Reports have room for 160 characters.
+    /// Says why the copy of a blamed call stays closed. The health chooses its steps by these words.
     fn reason(&self) -> String {
-        let work = self.work;
-        format!(
-            "the process has ended twice while it {work}. If it was killed, retry the log, with \
-             `Cluster::retry_log` or the console's `retry`"
-        )
+        format!("the process has ended twice while it {}", self.work)
     }
 
     fn halt(&self) -> Option<Halted> {
@@ -422,7 +480,7 @@ mod tests {
             .expect("it is stored");
 
         let restarted = open();
-        assert_eq!(restarted.admit(copy).err().as_deref(), Some(FENCED));
-        assert!(restarted.admit(other).is_ok());
+        assert_eq!(restarted.admit(copy, "k").err().as_deref(), Some(FENCED));
+        assert!(restarted.admit(other, "k").is_ok());
     }
 }

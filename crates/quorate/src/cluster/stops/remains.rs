@@ -34,6 +34,8 @@ use crate::remote::messages::{Call, Target};
 const SNAPSHOT: &str = "snapshot of a stopped copy";
 /// Time in which a host has to read the files of a copy. Its disk may hang.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time in which a host has to take a request that the call can do without.
+const TELL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Progress of the copies of a log.
 #[derive(Default)]
@@ -54,6 +56,8 @@ pub(super) struct Copies<'a> {
     hosts: Vec<(NodeId, OneHost)>,
     /// Those that are silent, although no operator has given them up.
     pub(super) missing: Vec<NodeId>,
+    /// The hosts that are heard, and have no copy.
+    others: Vec<(NodeId, OneHost)>,
 }
 
 /// A snapshot and the entries behind it, with all that was committed.
@@ -88,15 +92,14 @@ impl<'a> Copies<'a> {
         let found = found.ok_or(ClusterError::Stopped)?;
         let mut hosts = Vec::new();
         let mut missing = Vec::new();
-        for (host, entry) in catalog
-            .members()
-            .filter(|(host, _)| catalog.is_on(&log, *host))
-        {
+        let mut others = Vec::new();
+        for (host, entry) in catalog.members() {
             let is_heard = health
                 .hosts
                 .iter()
                 .any(|one| one.id == host && one.is_heard);
             match cluster.0.logs.hosts.one(&found, host).filter(|_| is_heard) {
+                way if !catalog.is_on(&log, host) => others.extend(way.map(|way| (host, way))),
                 Some(way) => hosts.push((host, way)),
                 // A drain is the operator's word that a silent host is dead.
                 None if entry.state != HostState::Active => {}
@@ -111,6 +114,7 @@ impl<'a> Copies<'a> {
             target,
             hosts,
             missing,
+            others,
         })
     }
 
@@ -138,6 +142,20 @@ impl<'a> Copies<'a> {
                 .extend(reach.stops.into_iter().map(|stop| (host, stop)));
         }
         Ok(all)
+    }
+
+    /// Sends a request to each host of the cluster that is heard, and only warns of failures. A host
+    /// of 0.1.5 may not know the request.
+    pub(super) async fn tell_cluster(&self, ask: Ask) {
+        let hosts = self.hosts.iter().chain(&self.others);
+        let told = hosts.map(|(host, way)| async move {
+            let answer = timeout(TELL_TIMEOUT, self.ask(*host, way, ask)).await;
+            if !matches!(answer, Ok(Ok((Ok(_), _)))) {
+                let log = &self.log.name;
+                tracing::warn!(?log, %host, "a host has not confirmed which commands are banned");
+            }
+        });
+        join_all(told).await;
     }
 
     /// Repeats a request until the host takes it. Returns its reply, and the id of its export.

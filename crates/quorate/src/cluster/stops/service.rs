@@ -18,6 +18,7 @@ use quorate_switch::{SwitchableConfig, SwitchableLog};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+use super::bans::Fingerprint;
 use super::probe::{Probe, Wanted};
 use super::tail::{Head, Tail};
 use super::{Reach, Stops};
@@ -42,6 +43,8 @@ pub(super) enum Ask {
     Tail,
     /// Begins an export of one of its snapshots, with those that it continues.
     Snapshot(SnapshotMeta),
+    /// Bans a command in this replacement of its log. Hosts without a copy get that, too.
+    Ban(LogId, Fingerprint),
 }
 
 /// Body of a [`Call::Stopped`].
@@ -109,6 +112,10 @@ impl StoppedCopies {
             Ask::Stops => Ok(()),
             Ask::Retry => self.stops.retry(copy).await.map_err(not_stored),
             Ask::Fence(replacement) => self.fence(copy, replacement).await.map_err(not_stored),
+            Ask::Ban(replacement, command) => {
+                let banned = self.stops.ban(copy.log, replacement, command);
+                banned.await.map_err(not_stored)
+            }
             Ask::Tail => {
                 self.export(request.export, true, self.tail(copy, log))
                     .await?
@@ -230,7 +237,9 @@ mod tests {
             bytes: 8,
             checksum: 9,
         };
-        let asks: [(Ask, &[u8]); 5] = [
+        let command = decode_command(b"abcdefgh").expect("a fingerprint");
+        let asks: [(Ask, &[u8]); 6] = [
+            (Ask::Ban(LogId::new(6), command), b"\x05\x06abcdefgh"),
             (Ask::Stops, b"\0"),
             (Ask::Retry, b"\x01"),
             (Ask::Fence(LogId::new(6)), b"\x02\x06"),

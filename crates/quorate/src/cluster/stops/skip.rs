@@ -1,5 +1,6 @@
 //! Calls by which an operator lets a stopped log go on.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use quorate_node::runtime::tasks::spawn_blocking;
 use quorate_placement::{Health, LogId};
 use tokio::time::sleep;
 
+use super::bans::Fingerprint;
 use super::probe::{Probe, Wanted};
 use super::remains::{Copies, Reaches, Remains};
 use super::service::Ask;
@@ -99,6 +101,9 @@ impl Cluster {
     /// Opens the copies of a log that stay closed because the process has ended twice within one of
     /// their calls. Call it if something else has killed the process. They open within 5 s.
     ///
+    /// It also lets the log take the commands again that are refused as
+    /// [`BANNED`](crate::RequestError::BANNED), and lets all logs run the commands that they hold back.
+    ///
     /// If the call was the cause after all, each host ends once more.
     ///
     /// # Errors
@@ -114,8 +119,8 @@ impl Cluster {
     fn retry_copies<'a>(&'a self, name: &'a str) -> Pending<'a, ()> {
         Box::pin(async move {
             let copies = Copies::find(self, name, &self.health().await).await?;
-            // This host may have run its commands for a replacement, without having a copy.
-            let _ = self.0.front.stopped.stops.retry(copies.id).await;
+            // A host without a copy may have bans, or have run its commands for a replacement.
+            copies.tell_cluster(Ask::Retry).await;
             copies.ask_all(Ask::Retry).await.map(drop)
         })
     }
@@ -228,7 +233,12 @@ impl Cluster {
                 return Err(ClusterError::Refused(why));
             }
             let remains = copies.read().await?;
-            self.build(&copies, remains, decision).await
+            let origin = self.build(&copies, remains, decision).await?;
+            // Callers that got no reply send the command again, as soon as the replacement serves.
+            for command in decision.fingerprints(&copies.log.kind) {
+                copies.tell_cluster(Ask::Ban(replacement, command)).await;
+            }
+            Ok(origin)
         };
         Box::pin(async move {
             tokio::select! {
@@ -323,6 +333,13 @@ impl Drop for FencedOnDrop {
 }
 
 impl Decision {
+    fn fingerprints(&self, kind: &str) -> BTreeSet<Fingerprint> {
+        let commands = self.commands.iter();
+        commands
+            .map(|one| Fingerprint::of(kind, &one.command))
+            .collect()
+    }
+
     /// Fails unless the log that has its name now is the one whose commands were shown.
     pub(in crate::cluster) fn check_log(
         &self,
@@ -382,6 +399,9 @@ impl Skip {
     /// program, or before a restart if it is only slow.
     /// The commands behind it are applied again, and may have other results than
     /// their clients have seen. Commands whose outcome was unknown may count.
+    ///
+    /// The log then refuses commands with the same bytes as [`BANNED`](crate::RequestError::BANNED),
+    /// until the program changes, or you call [`Cluster::retry_log`].
     ///
     /// All else is as with [`Cluster::restore_replacing`]: the log keeps its name and its goals,
     /// and clients of the former log fail with [`Gone`](crate::ClientError::Gone).

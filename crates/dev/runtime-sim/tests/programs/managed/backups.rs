@@ -386,10 +386,10 @@ fn of_two_restores_under_one_name_one_is_refused_and_no_replacement_takes_the_na
         let restored = if one.is_ok() { 1 } else { 2 };
         assert_eq!(sum(&hosts[2], "a").await, restored);
 
-        let in_the_way = hosts[1].create("a (restoring)", spec("raft")).await;
-        add(&in_the_way.unwrap(), 7).await;
+        let in_the_way = hosts[1].create::<Sum>("a (restoring)", spec("raft")).await;
+        assert!(refusal(in_the_way).contains("reserved for restores"));
         let replaced = hosts[1].restore_replacing::<Sum>("a", spec("raft"), &files[0]);
-        assert!(refusal(replaced.await).contains("which another log has"));
-        assert_eq!(sum(&hosts[2], "a (restoring)").await, 7);
+        replaced.await.unwrap();
+        assert_eq!(sum(&hosts[2], "a").await, 1);
     });
 }

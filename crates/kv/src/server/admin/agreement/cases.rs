@@ -132,6 +132,15 @@ pub(super) const WITH_CATALOG: &[Case] = &[
     ("overloaded", |scene| {
         scene.copy(3).is_host_overloaded = true;
     }),
+    ("wakeup_stuck", |scene| {
+        scene.copy(1).has_stuck_wakeup = true;
+    }),
+    ("certificate_expires", |scene| {
+        scene.copy(3).certificate_valid_for = Some(Duration::from_secs(3600));
+    }),
+    ("certificate_expired", |scene| {
+        scene.copy(3).certificate_valid_for = Some(Duration::ZERO);
+    }),
     ("slow_machine", |scene| {
         scene.copy(3).slow_kind = Some(MACHINE.into());
     }),
@@ -253,6 +262,13 @@ pub(super) const WITH_CATALOG: &[Case] = &[
 /// Troubles that only a host of another release brings about. Their findings are made up, too.
 pub(super) const OF_OTHER_RELEASES: &[Case] = &[
     ("unknown", |scene| add_to_copy(scene, Trouble::Unknown)),
+    ("many_logs", |scene| {
+        let cause = Cause::ManyLogs {
+            present: 3600,
+            most: 4000,
+        };
+        scene.add(Subject::Cluster, cause, Level::Note);
+    }),
     ("no_archive", |scene| add_to_copy(scene, Trouble::NoArchive)),
     ("stalled", |scene| {
         add_to_copy(scene, Trouble::Stalled("no entries".into()));
