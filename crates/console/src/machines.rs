@@ -76,7 +76,7 @@ impl<S: Queryable<Command: Send + Sync>> Format<S> for Typed {
     }
 
     fn describe(command: &[u8]) -> Option<String> {
-        let command: S::Command = quorate::decode_command(command)?;
+        let command: S::Command = quorate::Encoding::decode(command).ok()?;
         Some(json(&command, false).ok()?.trim_end().to_owned())
     }
 

@@ -53,7 +53,7 @@ impl RequestError {
             Self::NoRoom => ErrorKind::DiskFull,
             Self::NO_MEMORY => ErrorKind::MemoryFull,
             Self::BANNED => ErrorKind::Refused,
-            Self::UNDECODABLE => ErrorKind::Encoding,
+            Self::UNDECODABLE | Self::OTHER_TYPE => ErrorKind::Encoding,
             Self::NOT_SWITCHED | Self::OLDER_MEMBER => ErrorKind::Version,
             Self::TooLarge { .. } => ErrorKind::TooLarge,
             Self::Unknown => ErrorKind::Unknown,

@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 
 use crate::disk_state::{DiskState, Restorer};
 use crate::typed::encoding::marked_cbor;
+use crate::typed::hashed::StoresHashes;
 use crate::{Batch, EncodingError, Position, RequestError, Timestamp};
 
 /// A deterministic state machine. The same commands in the same order give the same state and the same replies.
@@ -32,6 +33,17 @@ pub trait StateMachine: Sized + Send + 'static {
     /// `false` if [`Self::restore`] also reads the bytes of a snapshot in other chunks.
     #[doc(hidden)]
     const NEEDS_ITS_CHUNKS: bool = true;
+
+    /// `false` for Quorate's own machines, whose values carry no hashes. Their bytes are a stable
+    /// format, and their names are not.
+    #[doc(hidden)]
+    const HASHES_VALUES: bool = true;
+
+    /// Returns when its log may store commands and states with their hashes.
+    #[doc(hidden)]
+    fn stores_hashes(&self) -> StoresHashes {
+        StoresHashes::Never
+    }
 
     /// Applies one command. It cannot fail: an invalid command gets a reply that says so.
     ///
@@ -308,6 +320,10 @@ impl core::error::Error for Halted {}
 
 /// A snapshot as a stream of chunks, read by the thread that writes it.
 pub trait SnapshotSource: Send + 'static {
+    /// Lets the state of a typed machine carry its hash. It must precede [`Self::prepare`].
+    #[doc(hidden)]
+    fn add_hash(&mut self) {}
+
     /// Checks that the snapshot can be read again. The writing thread calls it before the first chunk.
     ///
     /// # Errors
@@ -337,6 +353,13 @@ impl MalformedSnapshot {
     #[doc(hidden)]
     pub const LATER_VERSION: Self =
         Self("a later version of the program wrote it: install that version");
+
+    #[doc(hidden)]
+    pub const OTHER_TYPE: Self = Self(
+        "the type of the state differs from the one that wrote it: fields or variants were added, \
+         moved, renamed or retyped. Nothing is damaged. Install the release that wrote it, and \
+         change the type only in a new version",
+    );
 }
 
 impl fmt::Display for MalformedSnapshot {

@@ -80,6 +80,18 @@ impl RequestError {
     pub const NO_MEMORY: Self = Self::further(16);
     /// A command with the same bytes has stopped a log, and this one would do so again.
     pub const BANNED: Self = Self::further(24);
+    /// The hash of the command or query shows that the member has another type for it.
+    pub const OTHER_TYPE: Self = Self::further(41);
+
+    /// Returns the error for an encoded command or query that a member cannot read.
+    #[doc(hidden)]
+    pub fn unreadable(bytes: &[u8]) -> Self {
+        if crate::typed::hashed::has_hash(bytes) {
+            Self::OTHER_TYPE
+        } else {
+            Self::UNDECODABLE
+        }
+    }
 
     const fn further(number: u64) -> Self {
         let (bytes, limit) = (u64::MAX - number, 0);
@@ -115,6 +127,11 @@ impl RequestError {
                 "BANNED",
                 "the same command has stopped a log, so it is refused until the program changes or \
                  an operator retries the log",
+            ),
+            Self::OTHER_TYPE => (
+                "OTHER_TYPE",
+                "the member has another type for this command or query: build the client from the \
+                 source that the members run",
             ),
             _ => return None,
         })

@@ -83,6 +83,12 @@ pub struct SenderInfo {
     /// `true` if it follows, has neither readers nor open commands, and lets its leader delay the news of a commit.
     #[doc(hidden)]
     pub can_wait: bool,
+    /// `true` if its machine is typed, and it reads values that carry a hash.
+    #[doc(hidden)]
+    pub reads_hashes: bool,
+    /// `true` if it stores such values, because all members have said that they read them.
+    #[doc(hidden)]
+    pub stores_hashes: bool,
 }
 
 /// Relation of a member to the receiver of its message. It lasts while the member's host is heard.
@@ -135,6 +141,8 @@ const FETCHED: [u8; 2] = [36, 37];
 const GENERATION: u8 = 38;
 const RELATION: u8 = 39;
 const CAN_WAIT: u8 = 40;
+const READS_HASHES: u8 = 41;
+const STORES_HASHES: u8 = 42;
 
 impl SenderInfo {
     /// Appends the facts to `bytes`; nothing if there are none.
@@ -181,6 +189,8 @@ impl SenderInfo {
         );
         put(RELATION, self.relation.map(|relation| relation as u64));
         put(CAN_WAIT, self.can_wait.then_some(1));
+        put(READS_HASHES, self.reads_hashes.then_some(1));
+        put(STORES_HASHES, self.stores_hashes.then_some(1));
         for (tags, digest) in [(STATE, self.state), (AGREED, self.agreed)] {
             if let Some(StateDigest {
                 at,
@@ -204,7 +214,7 @@ impl SenderInfo {
         }
         let mut parts = Parts::default();
         fields::read(bytes, |tag, value| {
-            if tag > CAN_WAIT {
+            if tag > STORES_HASHES {
                 return Some(false);
             }
             self.set(tag, fields::number(value)?, &mut parts)?;
@@ -265,6 +275,8 @@ impl SenderInfo {
             GENERATION => self.generation = number.try_into().ok()?,
             RELATION => self.relation = Relation::of(number),
             CAN_WAIT => self.can_wait = holds,
+            READS_HASHES => self.reads_hashes = holds,
+            STORES_HASHES => self.stores_hashes = holds,
             _ if among(&STATE) => parts.state[part(&STATE)] = Some(number),
             _ if among(&AGREED) => parts.agreed[part(&AGREED)] = Some(number),
             _ if among(&STORED_IN) => parts.stored_in[part(&STORED_IN)] = Some(number),
@@ -337,6 +349,8 @@ mod tests {
             generation: 3,
             relation: Some(Relation::Follows),
             can_wait: true,
+            reads_hashes: true,
+            stores_hashes: true,
         }
     }
 
@@ -379,6 +393,7 @@ mod tests {
             &[34, 0, 35, 1, 1],
             &[36, 1, 5, 37, 2, 0, 1],
             &[38, 1, 3, 39, 1, 2, 40, 1, 1],
+            &[41, 1, 1, 42, 1, 1],
             &[12, 1, 9, 13, 1, 1, 14, 2, 1, 2],
             &[15, 1, 8, 16, 1, 2, 17, 0],
         ];

@@ -16,7 +16,7 @@
 //! | write, read and watch it | [`Client`], [`ReadLevel`], [`ClientError`] |
 //! | do that from another process | [`ClusterClient`] |
 //! | see what is wrong | [`Health`], [`ErrorKind`] |
-//! | test your program | [`TestCluster`] |
+//! | test your program | [`TestCluster`], [`assert_unchanged`] |
 //!
 //! # Example: a replicated counter
 //!
@@ -72,6 +72,7 @@ mod remote;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 pub mod transport;
+mod unchanged;
 
 pub use quorate_core::{
     ApplyContext, Change, ClusterId, DiskState, Durability, Encoding, EncodingError, ErrorKind,
@@ -104,3 +105,4 @@ pub use self::remote::{
     Client, ClientConfig, ClientError, ClusterClient, ClusterMachine, PortConfig, QueryView,
     Queryable, Watch, serve_clients,
 };
+pub use self::unchanged::assert_unchanged;

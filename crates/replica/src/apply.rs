@@ -155,6 +155,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         mut fresh: impl FnMut(u64) -> bool,
         out: &mut Effects<L, S>,
     ) {
+        self.note_hashes(&run.batch);
         let CommandId { origin, life, .. } = run.batch.label();
         let own = origin == self.config.id && life == self.config.life;
         let of_sessions = run.batch.kind() == BatchKind::Session;

@@ -44,6 +44,7 @@ mod config;
 mod crowd;
 mod event;
 mod feed;
+mod hashes;
 mod health;
 mod log_time;
 mod member;
@@ -139,6 +140,8 @@ pub struct Replica<L: ReplicatedLog, S: StateMachine> {
     notices: Notices<L::Message>,
     early_commits: EarlyCommits,
     versions: Versions,
+    /// Whether each member that was heard reads values with a hash.
+    hash_readers: MemberMap<bool>,
     disks: Disks,
     rest: rest::Rest<L::Message>,
     crowd: crowd::Crowd,
@@ -220,6 +223,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             notices: Notices::default(),
             early_commits: EarlyCommits::default(),
             versions: Versions::default(),
+            hash_readers: MemberMap::new(),
             disks: Disks::default(),
             rest: rest::Rest::default(),
             crowd: crowd::Crowd::default(),

@@ -44,6 +44,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         self.on_relation(now, (from, info), &parcel);
         self.on_version(from, &parcel, info);
+        self.on_hashes(from, &parcel, info);
         self.share_doubt(info, out);
         let view = LogView::new(&self.config, &self.log, &self.leading);
         self.comparison
@@ -181,6 +182,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         };
         self.returning.describe(&view, &mut info);
         self.describe_version(&mut info);
+        self.describe_hashes(&mut info);
         let epoch = self.leading.status.epoch;
         self.early_commits.describe(epoch, to, parcel, &mut info);
         let is_copy = self.state.bookkeeping.is_copy(self.config.id);

@@ -89,6 +89,8 @@ impl StateMachine for Sqlite {
     type Reply = Result<Vec<Output>, SqlError>;
     type Snapshot = Snapshot;
 
+    const HASHES_VALUES: bool = false;
+
     fn apply(&mut self, at: ApplyContext, command: &[u8]) -> Self::Reply {
         let command = Command::decode(command).ok_or_else(|| SqlError::Host(UNKNOWN.into()));
         let reply =

@@ -46,3 +46,5 @@ pub use crate::digest::mix;
 pub use crate::time::{Earliest, earlier, earliest, pop_due};
 pub use crate::typed::encoding::{marked_cbor, switch_to};
 pub use crate::typed::hash_of;
+pub use crate::typed::hashed::{StoresHashes, has_hash, strip_hash, without_hash};
+pub use crate::typed::record::check_record;

@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 
 use super::chunk_decoder;
 use super::encoding::{CBOR, Encoding};
+use super::hashed::{self, STATE_HEADER_BYTES};
 use super::reasons::{why_unreadable, why_unwritable};
 
 /// Size of the chunks that a [`Writer`] makes, in bytes.
@@ -39,6 +40,13 @@ pub(super) fn encode<T: Serialize>(
     }
     writer.full.push_back(writer.last.into());
     Ok(writer.full)
+}
+
+/// Puts `header` between the version and the state.
+pub(super) fn insert_header(chunks: &mut Chunks, header: Bytes) {
+    let version = take(chunks, size_of::<u16>());
+    chunks.push_front(header);
+    chunks.push_front(version);
 }
 
 /// Removes the first `bytes_max` bytes. It copies them only if they lie in several chunks.
@@ -145,6 +153,13 @@ impl<'a> Reader<'a> {
     pub(super) fn version(&mut self) -> Option<u16> {
         let bytes = self.read(size_of::<u16>()).ok()?;
         Some(u16::from_le_bytes([bytes[0], bytes[1]]))
+    }
+
+    /// Takes the hash behind the version, if the state carries one.
+    pub(super) fn hash(&mut self) -> Option<u64> {
+        let hash = hashed::state_hash(self.peek(STATE_HEADER_BYTES))?;
+        self.offset += STATE_HEADER_BYTES;
+        Some(hash)
     }
 
     /// Returns all bytes that are left, in one piece.

@@ -1,18 +1,20 @@
 //! Encodings of the commands and states of typed machines.
 //!
-//! postcard's bytes stand alone, as they always have. CBOR follows a marker, so that every member
-//! reads both, whichever it writes.
+//! postcard's bytes stand alone, or behind a marker and [their hash](super::hashed). CBOR follows
+//! another marker. So every member reads all of these, whichever it writes.
 
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::any::type_name;
 
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::fingerprint::Fingerprint;
+use super::hashed::{self, VALUE_HEADER_BYTES, has_hash, without_hash};
 use super::reasons::{why_unreadable, why_unwritable};
+use super::shape;
 use crate::codec::append;
 
 /// Marker before CBOR. postcard never writes its first five bytes for an enum or a `u32`.
@@ -31,10 +33,13 @@ pub enum Encoding {
     /// It cannot read `skip_serializing_if`, `flatten`, enums with `tag` or `untagged`, or
     /// `serde_json::Value`, and `#[serde(default)]` has no effect. A variant with `#[serde(skip)]`
     /// must be the last one.
+    ///
+    /// Clients and logs add a hash of the names and values, so a type whose fields or variants have
+    /// changed refuses a value, and does not read it as another.
     #[default]
     Postcard,
     /// CBOR, by [ciborium](https://docs.rs/ciborium): it names fields and variants, so all of
-    /// these work.
+    /// these work. It has no hash, so a renamed field that is optional silently gets its default.
     ///
     /// These values are refused, and need a type of your own in their place:
     /// - `Some` of something that is written as null, such as `None`, `()` or JSON's `null`;
@@ -44,7 +49,7 @@ pub enum Encoding {
     Cbor,
 }
 
-/// Error for a value that its own type cannot decode again, or for a snapshot that cannot be read.
+/// Error for a value that its type cannot decode, or for a snapshot that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
 pub struct EncodingError {
@@ -55,6 +60,17 @@ pub struct EncodingError {
 impl EncodingError {
     pub(super) const fn new(text: String) -> Self {
         Self { text, is_io: false }
+    }
+
+    /// Returns the error for a value whose hash shows that another type than `T` has written it.
+    #[cold]
+    pub(super) fn other_type<T>() -> Self {
+        Self::new(format!(
+            "`{}` differs from the type that wrote this value: fields or variants were added, \
+             moved, renamed or retyped. Install the release that wrote it, and change the type \
+             only in a new version",
+            type_name::<T>()
+        ))
     }
 
     /// Returns the error for a [snapshot](crate::SnapshotSource::prepare) that has failed because of
@@ -103,7 +119,36 @@ impl Encoding {
     where
         T: Serialize + DeserializeOwned,
     {
-        checked_postcard(value, bytes).map_err(|cause| Self::Postcard.error::<T>(&cause))
+        bytes.clear();
+        append_checked(value, bytes).map(drop)
+    }
+
+    /// Does what [`Self::write`] does, and gives postcard its hash.
+    #[doc(hidden)]
+    pub fn write_hashed<T>(self, value: &T, bytes: &mut Vec<u8>) -> Result<(), EncodingError>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        match self {
+            Self::Postcard => hashed_postcard(value, bytes),
+            Self::Cbor => self.write(value, bytes),
+        }
+    }
+
+    /// Decodes a value in any encoding, such as a command of a feed or an archive. If the value
+    /// carries a hash, this checks that it is read as it was written.
+    ///
+    /// # Errors
+    /// [`EncodingError`] if another type has written it, or if it is no value of this type.
+    pub fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, EncodingError> {
+        match hashed::split_value(bytes) {
+            Some((hash, postcard)) => {
+                hashed::decode(hash, postcard).ok_or_else(EncodingError::other_type::<T>)
+            }
+            None => decode_command(bytes).ok_or_else(|| {
+                EncodingError::new(format!("the bytes are no `{}`", type_name::<T>()))
+            }),
+        }
     }
 
     /// Returns the encoding that `bytes` claim to have.
@@ -117,22 +162,22 @@ impl Encoding {
     }
 
     /// Encodes `value` by postcard if that can read it again, and otherwise as CBOR.
-    #[doc(hidden)]
-    pub fn encode_in_any<T>(value: &T) -> Result<Vec<u8>, EncodingError>
-    where
-        T: Serialize + DeserializeOwned,
-    {
-        let mut bytes = Vec::with_capacity(SHORT_BYTES);
-        Self::write_in_any(value, &mut bytes).map(|()| bytes)
-    }
-
-    /// Does the same, and replaces the content of `bytes` by the result.
+    /// The result replaces the content of `bytes`.
     #[doc(hidden)]
     pub fn write_in_any<T>(value: &T, bytes: &mut Vec<u8>) -> Result<(), EncodingError>
     where
         T: Serialize + DeserializeOwned,
     {
         Self::write_postcard(value, bytes).or_else(|_| Self::Cbor.write(value, bytes))
+    }
+
+    /// Does the same, and gives postcard its hash.
+    #[doc(hidden)]
+    pub fn write_hashed_in_any<T>(value: &T, bytes: &mut Vec<u8>) -> Result<(), EncodingError>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        hashed_postcard(value, bytes).or_else(|_| Self::Cbor.write(value, bytes))
     }
 
     /// Returns the log entry that switches a typed machine to `version`.
@@ -146,32 +191,8 @@ impl Encoding {
         switch_in(entry)
     }
 
-    /// Checks that `read`, which was decoded from the encoding of `value`, is that value.
-    pub(super) fn check<T: Serialize>(
-        self,
-        value: &T,
-        read: Result<T, String>,
-    ) -> Result<(), String> {
-        let is_equal = match self {
-            Self::Cbor => is_same(value, &read?),
-            Self::Postcard => {
-                let written = Fingerprint::of::<false, T>(value);
-                // The next field takes the place of a skipped one, and may even fit there.
-                if let Some(field) = written.skipped
-                    && !read.as_ref().is_ok_and(|read| is_same(value, read))
-                {
-                    return Err(format!("the field `{field}` is left out"));
-                }
-                // Only variants are compared, because a `Deserialize` that corrects values has
-                // always worked.
-                Fingerprint::of::<false, T>(&read?).hash == written.hash
-            }
-        };
-        is_equal.then_some(()).ok_or_else(|| CHANGED.into())
-    }
-
     pub(super) fn error<T>(self, cause: &str) -> EncodingError {
-        let name = core::any::type_name::<T>();
+        let name = type_name::<T>();
         EncodingError::new(match self {
             Self::Postcard => format!(
                 "`{name}` cannot decode what postcard writes for it ({cause}). postcard reads neither \
@@ -186,29 +207,37 @@ impl Encoding {
     }
 }
 
-const CHANGED: &str = "it is read as another value";
-
-fn checked_postcard<T: Serialize + DeserializeOwned>(
-    value: &T,
-    bytes: &mut Vec<u8>,
-) -> Result<(), String> {
-    bytes.clear();
-    append(value, bytes).map_err(|error| why_unwritable(&error))?;
-    Encoding::Postcard.check(value, from_postcard(bytes))?;
-    if marked_cbor::<T>(bytes).is_some() || switch_in(bytes).is_some() {
-        return Err("its first bytes equal a marker of Quorate".into());
+/// Appends `value` to `bytes`, and returns it as it is read from there.
+fn append_checked<T>(value: &T, bytes: &mut Vec<u8>) -> Result<T, EncodingError>
+where
+    T: Serialize + DeserializeOwned,
+{
+    let failed = |cause: String| Encoding::Postcard.error::<T>(&cause);
+    let begin = bytes.len();
+    append(value, bytes).map_err(|error| failed(why_unwritable(&error)))?;
+    let written = &bytes[begin..];
+    let read = shape::check(Encoding::Postcard, value, from_postcard(written)).map_err(failed)?;
+    if marked_cbor::<T>(written).is_some() || switch_in(written).is_some() || has_hash(written) {
+        return Err(failed("its first bytes equal a marker of Quorate".into()));
     }
+    Ok(read)
+}
+
+fn hashed_postcard<T>(value: &T, bytes: &mut Vec<u8>) -> Result<(), EncodingError>
+where
+    T: Serialize + DeserializeOwned,
+{
+    bytes.clear();
+    bytes.resize(VALUE_HEADER_BYTES, 0);
+    let read = append_checked(value, bytes)?;
+    bytes[..VALUE_HEADER_BYTES].copy_from_slice(&hashed::value_header(&read));
     Ok(())
 }
 
 fn checked_cbor<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, String> {
     let bytes = to_cbor(value)?;
-    Encoding::Cbor.check(value, from_cbor(&bytes[CBOR.len()..]))?;
+    shape::check(Encoding::Cbor, value, from_cbor(&bytes[CBOR.len()..]))?;
     Ok(bytes)
-}
-
-fn is_same<T: Serialize>(one: &T, other: &T) -> bool {
-    Fingerprint::of::<true, T>(one).hash == Fingerprint::of::<true, T>(other).hash
 }
 
 pub(super) fn from_postcard<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
@@ -251,8 +280,11 @@ pub fn encode_command<C: Serialize + ?Sized>(command: &C) -> Bytes {
 
 /// Decodes a command or a state, in any [`Encoding`]. Returns `None` for bytes that are no value of
 /// this type, or more than one.
+///
+/// It skips the hash of a stored command, so any type that fits the bytes reads them.
+/// [`Encoding::decode`] checks the hash.
 pub fn decode_command<C: DeserializeOwned>(command: &[u8]) -> Option<C> {
-    marked_cbor(command).or_else(|| from_postcard(command).ok())
+    marked_cbor(command).or_else(|| from_postcard(without_hash(command)).ok())
 }
 
 /// Returns the log entry that switches to `version`. It is a command, because programs that do not
@@ -276,6 +308,7 @@ mod tests {
 
     use serde::Deserialize;
 
+    use super::shape::CHANGED;
     use super::*;
 
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -307,7 +340,11 @@ mod tests {
     fn needs_cbor<T: Debug + PartialEq + Serialize + DeserializeOwned>(value: T) -> String {
         let bytes = Encoding::Cbor.encode(&value).expect("CBOR reads it");
         let error = Encoding::Postcard.encode(&value).expect_err("it cannot");
-        assert_eq!(Encoding::encode_in_any(&value).as_ref(), Ok(&bytes));
+        for write in [Encoding::write_in_any, Encoding::write_hashed_in_any] {
+            let mut any = Vec::new();
+            write(&value, &mut any).expect("it falls back to CBOR");
+            assert_eq!(any, bytes);
+        }
         assert_eq!(decode_command(&bytes), Some(value));
         assert!(error.text.contains("Encoding::Cbor"), "{error}");
         error.text
@@ -366,6 +403,26 @@ mod tests {
         Encoding::Cbor.encode(&Some(None::<u8>)).expect_err("null");
         let exact = (Some(Some(1)), None::<u8>, f64::NAN, -0.0, 0.1_f32, 'a');
         Encoding::Cbor.encode(&exact).expect("nothing is lost");
+    }
+
+    #[test]
+    fn an_untagged_variant_that_cbor_would_read_as_an_earlier_one_is_refused() {
+        #[derive(Serialize, Deserialize)]
+        struct Meters(f64);
+        #[derive(Serialize, Deserialize)]
+        struct Feet(f64);
+        #[derive(Serialize, Deserialize)]
+        #[serde(untagged)]
+        enum Length {
+            Short(u8),
+            Long(u64),
+            Meters(Meters),
+            Feet(Feet),
+        }
+        let encodes = |length| Encoding::Cbor.encode(&length).is_ok();
+        assert!(encodes(Length::Short(5)) && encodes(Length::Long(500)));
+        assert!(encodes(Length::Meters(Meters(0.5))));
+        assert!(!encodes(Length::Long(5)) && !encodes(Length::Feet(Feet(0.5))));
     }
 
     #[test]

@@ -4,8 +4,6 @@
 
 use serde::ser::{self, Serialize, Serializer};
 
-use crate::digest::mix;
-
 /// Returns a hash of the names of fields and variants in `value`, and of their values.
 ///
 /// These do not count: the names of types, the width of a number, the order of named fields, and
@@ -13,7 +11,36 @@ use crate::digest::mix;
 /// differs between equal sets. All values that fail to serialize have the same hash.
 #[inline]
 pub fn hash_of<T: Serialize + ?Sized>(value: &T) -> u64 {
-    value.serialize(Hasher).unwrap_or(0)
+    observe(value, ())
+}
+
+/// Does the same, and tells `observer` what the hash does not show.
+#[inline]
+pub(super) fn observe<T: Serialize + ?Sized>(value: &T, observer: impl Observer) -> u64 {
+    value.serialize(Hasher(observer)).unwrap_or(0)
+}
+
+/// Receiver of the names in a value, while that is hashed.
+pub(super) trait Observer: Copy {
+    /// `false` leaves out all calculations, and the result is zero.
+    const NEEDS_HASH: bool = true;
+
+    /// Gets the name of each variant.
+    fn on_variant(self, _name: Name) {}
+
+    /// Gets the name of each type that has the same hash as another.
+    fn on_type(self, _name: Name) {}
+
+    /// Gets the name of each field that `skip_serializing_if` leaves out.
+    fn on_skipped_field(self, _name: Name) {}
+}
+
+impl Observer for () {}
+
+/// Returns the hash of a name that an [`Observer`] has got.
+#[inline]
+pub(super) fn hash_of_name(name: Name) -> u64 {
+    of_bytes::<()>(seed::VARIANT, name.as_bytes())
 }
 
 /// Seeds, which keep values of different kinds apart.
@@ -37,37 +64,49 @@ type Hashed<T = u64> = Result<T, core::fmt::Error>;
 type Name = &'static str;
 
 #[inline]
-fn of_bytes(seed: u64, bytes: &[u8]) -> u64 {
+fn mix<O: Observer>(seed: u64, word: u64) -> u64 {
+    if O::NEEDS_HASH {
+        crate::digest::mix(seed, word)
+    } else {
+        0
+    }
+}
+
+#[inline]
+fn of_bytes<O: Observer>(seed: u64, bytes: &[u8]) -> u64 {
     let (words, rest) = bytes.as_chunks();
     let hash = words
         .iter()
-        .fold(seed, |hash, word| mix(hash, u64::from_le_bytes(*word)));
+        .fold(seed, |hash, word| mix::<O>(hash, u64::from_le_bytes(*word)));
     // The leading 1 keeps the number of these bytes.
     let last = rest
         .iter()
         .fold(1, |word, byte| word << 8 | u64::from(*byte));
-    mix(hash, last)
+    mix::<O>(hash, last)
 }
 
 #[inline]
-fn of_variant(name: Name) -> u64 {
-    of_bytes(seed::VARIANT, name.as_bytes())
+fn of_variant<O: Observer>(observer: O, name: Name) -> u64 {
+    observer.on_variant(name);
+    of_bytes::<O>(seed::VARIANT, name.as_bytes())
 }
 
 #[inline]
-fn of_number(seed: u64, magnitude: u128) -> u64 {
-    let low = mix(seed, magnitude as u64);
+fn of_number<O: Observer>(seed: u64, magnitude: u128) -> u64 {
+    let low = mix::<O>(seed, magnitude as u64);
     match (magnitude >> 64) as u64 {
         0 => low,
-        high => mix(low, high),
+        high => mix::<O>(low, high),
     }
 }
 
 /// Serializer whose result is the hash of one value.
-struct Hasher;
+#[derive(Clone, Copy)]
+struct Hasher<O>(O);
 
 /// Hash of a value with parts, while they are added.
-struct Parts {
+struct Parts<O> {
+    hasher: Hasher<O>,
     /// Hash of the kind or variant, and of the parts whose order counts.
     ordered: u64,
     /// Sum of the hashes of the parts whose order does not count.
@@ -76,11 +115,12 @@ struct Parts {
     key: u64,
 }
 
-impl Parts {
+impl<O: Observer> Parts<O> {
     #[inline]
     #[expect(clippy::unnecessary_wraps, reason = "each caller returns it")]
-    const fn begin(seed: u64) -> Hashed<Self> {
+    const fn begin(hasher: Hasher<O>, seed: u64) -> Hashed<Self> {
         Ok(Self {
+            hasher,
             ordered: seed,
             unordered: 0,
             key: 0,
@@ -89,13 +129,13 @@ impl Parts {
 
     #[inline]
     fn add_in_order<T: Serialize + ?Sized>(&mut self, value: &T) -> Hashed<()> {
-        self.ordered = mix(self.ordered, value.serialize(Hasher)?);
+        self.ordered = mix::<O>(self.ordered, value.serialize(self.hasher)?);
         Ok(())
     }
 
     #[inline]
     fn add_under<T: Serialize + ?Sized>(&mut self, key: u64, value: &T) -> Hashed<()> {
-        let part = mix(key, value.serialize(Hasher)?);
+        let part = mix::<O>(key, value.serialize(self.hasher)?);
         self.unordered = self.unordered.wrapping_add(part);
         Ok(())
     }
@@ -106,21 +146,22 @@ macro_rules! widen {
     ($wide:ident: $($method:ident($type:ty))*) => {$(
         #[inline]
         fn $method(self, number: $type) -> Hashed {
+            self.0.on_type(stringify!($type));
             self.$wide(number.into())
         }
     )*};
 }
 
-impl Serializer for Hasher {
+impl<O: Observer> Serializer for Hasher<O> {
     type Ok = u64;
     type Error = core::fmt::Error;
-    type SerializeSeq = Parts;
-    type SerializeTuple = Parts;
-    type SerializeTupleStruct = Parts;
-    type SerializeTupleVariant = Parts;
-    type SerializeMap = Parts;
-    type SerializeStruct = Parts;
-    type SerializeStructVariant = Parts;
+    type SerializeSeq = Parts<O>;
+    type SerializeTuple = Parts<O>;
+    type SerializeTupleStruct = Parts<O>;
+    type SerializeTupleVariant = Parts<O>;
+    type SerializeMap = Parts<O>;
+    type SerializeStruct = Parts<O>;
+    type SerializeStructVariant = Parts<O>;
 
     widen!(serialize_u128: serialize_u8(u8) serialize_u16(u16) serialize_u32(u32) serialize_u64(u64));
     widen!(serialize_i128: serialize_i8(i8) serialize_i16(i16) serialize_i32(i32) serialize_i64(i64));
@@ -128,17 +169,18 @@ impl Serializer for Hasher {
 
     #[inline]
     fn serialize_u128(self, number: u128) -> Hashed {
-        Ok(of_number(seed::NUMBER, number))
+        Ok(of_number::<O>(seed::NUMBER, number))
     }
 
     #[inline]
     fn serialize_i128(self, number: i128) -> Hashed {
+        self.0.on_type("i128");
         let seed = if number < 0 {
             seed::NEGATIVE
         } else {
             seed::NUMBER
         };
-        Ok(of_number(seed, number.unsigned_abs()))
+        Ok(of_number::<O>(seed, number.unsigned_abs()))
     }
 
     #[inline]
@@ -149,57 +191,60 @@ impl Serializer for Hasher {
         } else {
             number.to_bits()
         };
-        Ok(mix(seed::FLOAT, bits))
+        Ok(mix::<O>(seed::FLOAT, bits))
     }
 
     #[inline]
     fn serialize_bool(self, value: bool) -> Hashed {
-        Ok(mix(seed::BOOL, value.into()))
+        Ok(mix::<O>(seed::BOOL, value.into()))
     }
 
     #[inline]
     fn serialize_char(self, value: char) -> Hashed {
+        self.0.on_type("char");
         self.serialize_str(value.encode_utf8(&mut [0; 4]))
     }
 
     #[inline]
     fn serialize_str(self, text: &str) -> Hashed {
-        Ok(of_bytes(seed::TEXT, text.as_bytes()))
+        Ok(of_bytes::<O>(seed::TEXT, text.as_bytes()))
     }
 
     #[inline]
     fn serialize_bytes(self, bytes: &[u8]) -> Hashed {
-        Ok(of_bytes(seed::BYTES, bytes))
+        Ok(of_bytes::<O>(seed::BYTES, bytes))
     }
 
     #[inline]
     fn serialize_none(self) -> Hashed {
-        Ok(mix(seed::NONE, 0))
+        Ok(mix::<O>(seed::NONE, 0))
     }
 
     #[inline]
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Hashed {
-        Ok(mix(seed::SOME, value.serialize(self)?))
+        Ok(mix::<O>(seed::SOME, value.serialize(self)?))
     }
 
     #[inline]
     fn serialize_unit(self) -> Hashed {
-        Ok(mix(seed::UNIT, 0))
+        Ok(mix::<O>(seed::UNIT, 0))
     }
 
     #[inline]
-    fn serialize_unit_struct(self, _: Name) -> Hashed {
+    fn serialize_unit_struct(self, name: Name) -> Hashed {
+        self.0.on_type(name);
         self.serialize_unit()
     }
 
     #[inline]
-    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: Name, value: &T) -> Hashed {
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: Name, value: &T) -> Hashed {
+        self.0.on_type(name);
         value.serialize(self)
     }
 
     #[inline]
     fn serialize_unit_variant(self, _: Name, _: u32, variant: Name) -> Hashed {
-        Ok(of_variant(variant))
+        Ok(of_variant(self.0, variant))
     }
 
     #[inline]
@@ -207,42 +252,51 @@ impl Serializer for Hasher {
     where
         T: Serialize + ?Sized,
     {
-        Ok(mix(of_variant(variant), value.serialize(self)?))
+        Ok(mix::<O>(
+            of_variant(self.0, variant),
+            value.serialize(self)?,
+        ))
     }
 
     #[inline]
-    fn serialize_seq(self, _: Option<usize>) -> Hashed<Parts> {
-        Parts::begin(seed::SEQUENCE)
+    fn serialize_seq(self, _: Option<usize>) -> Hashed<Parts<O>> {
+        Parts::begin(self, seed::SEQUENCE)
     }
 
     #[inline]
-    fn serialize_tuple(self, _: usize) -> Hashed<Parts> {
-        Parts::begin(seed::TUPLE)
+    fn serialize_tuple(self, _: usize) -> Hashed<Parts<O>> {
+        Parts::begin(self, seed::TUPLE)
     }
 
     #[inline]
-    fn serialize_tuple_struct(self, _: Name, _: usize) -> Hashed<Parts> {
-        Parts::begin(seed::TUPLE)
+    fn serialize_tuple_struct(self, _: Name, _: usize) -> Hashed<Parts<O>> {
+        Parts::begin(self, seed::TUPLE)
     }
 
     #[inline]
-    fn serialize_tuple_variant(self, _: Name, _: u32, variant: Name, _: usize) -> Hashed<Parts> {
-        Parts::begin(of_variant(variant))
+    fn serialize_tuple_variant(self, _: Name, _: u32, variant: Name, _: usize) -> Hashed<Parts<O>> {
+        Parts::begin(self, of_variant(self.0, variant))
     }
 
     #[inline]
-    fn serialize_map(self, _: Option<usize>) -> Hashed<Parts> {
-        Parts::begin(seed::MAP)
+    fn serialize_map(self, _: Option<usize>) -> Hashed<Parts<O>> {
+        Parts::begin(self, seed::MAP)
     }
 
     #[inline]
-    fn serialize_struct(self, _: Name, _: usize) -> Hashed<Parts> {
-        Parts::begin(seed::MAP)
+    fn serialize_struct(self, _: Name, _: usize) -> Hashed<Parts<O>> {
+        Parts::begin(self, seed::MAP)
     }
 
     #[inline]
-    fn serialize_struct_variant(self, _: Name, _: u32, variant: Name, _: usize) -> Hashed<Parts> {
-        Parts::begin(of_variant(variant))
+    fn serialize_struct_variant(
+        self,
+        _: Name,
+        _: u32,
+        variant: Name,
+        _: usize,
+    ) -> Hashed<Parts<O>> {
+        Parts::begin(self, of_variant(self.0, variant))
     }
 
     /// Answers as both encodings do, so that the value shows the same parts.
@@ -260,12 +314,12 @@ macro_rules! end {
 
         #[inline]
         fn end(self) -> Hashed {
-            Ok(mix(self.ordered, self.unordered))
+            Ok(mix::<O>(self.ordered, self.unordered))
         }
     };
 }
 
-impl ser::SerializeSeq for Parts {
+impl<O: Observer> ser::SerializeSeq for Parts<O> {
     end!();
 
     #[inline]
@@ -274,12 +328,12 @@ impl ser::SerializeSeq for Parts {
     }
 }
 
-impl ser::SerializeMap for Parts {
+impl<O: Observer> ser::SerializeMap for Parts<O> {
     end!();
 
     #[inline]
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Hashed<()> {
-        self.key = key.serialize(Hasher)?;
+        self.key = key.serialize(self.hasher)?;
         Ok(())
     }
 
@@ -292,7 +346,7 @@ impl ser::SerializeMap for Parts {
 /// Implements the traits for parts that have a place, and no name.
 macro_rules! placed_parts {
     ($($trait:ident::$method:ident),*) => {$(
-        impl ser::$trait for Parts {
+        impl<O: Observer> ser::$trait for Parts<O> {
             end!();
 
             #[inline]
@@ -312,12 +366,18 @@ placed_parts!(
 /// Implements the traits for parts that have a name.
 macro_rules! named_parts {
     ($($trait:ident),*) => {$(
-        impl ser::$trait for Parts {
+        impl<O: Observer> ser::$trait for Parts<O> {
             end!();
 
             #[inline]
             fn serialize_field<T: Serialize + ?Sized>(&mut self, name: Name, value: &T) -> Hashed<()> {
-                self.add_under(of_bytes(seed::TEXT, name.as_bytes()), value)
+                self.add_under(of_bytes::<O>(seed::TEXT, name.as_bytes()), value)
+            }
+
+            #[inline]
+            fn skip_field(&mut self, name: Name) -> Hashed<()> {
+                self.hasher.0.on_skipped_field(name);
+                Ok(())
             }
         }
     )*};
@@ -345,6 +405,44 @@ mod tests {
     enum Command {
         PayIn(u64),
         PayOut(u64),
+    }
+
+    /// Logs, snapshots and backups store these.
+    #[test]
+    fn values_have_these_hashes() {
+        #[derive(Serialize)]
+        enum Order {
+            Close,
+            Move(u8, u8),
+            Open { limit: u8 },
+        }
+        let account = Account {
+            cents: 1000,
+            limit: -5,
+        };
+        let golden = [
+            (hash_of(&()), 0xc8c9_e9d0_0dea_0ad8),
+            (hash_of(&true), 0xe24c_6ba0_41ab_89bb),
+            (hash_of(&7), 0x7cc2_60e5_d9e0_731b),
+            (hash_of(&-7), 0x3175_6e43_d93a_8f77),
+            (hash_of(&u128::MAX), 0x90f8_a87c_3df1_358c),
+            (hash_of(&0.5), 0x9a78_7b38_3b4c_2d3c),
+            (hash_of("nine char"), 0x391d_48d1_c762_51aa),
+            (hash_of(&bytes::Bytes::from("ab")), 0xdf3d_ddf8_0427_ac34),
+            (hash_of(&None::<u8>), 0xbaba_e554_aa41_e403),
+            (hash_of(&Some(7)), 0x7c1f_b522_626f_d7ad),
+            (hash_of(&vec![1, 2]), 0xeaf7_63a3_21e9_17e5),
+            (hash_of(&(1, 2)), 0x266f_0e61_9193_d908),
+            (hash_of(&BTreeMap::from([(1, 2)])), 0xc538_28c6_e7f0_a751),
+            (hash_of(&account), 0x1c72_c4e5_4195_ac70),
+            (hash_of(&Command::PayIn(5)), 0xf8e7_6442_0bb1_9c5a),
+            (hash_of(&Order::Close), 0x8026_a15e_9278_f5d1),
+            (hash_of(&Order::Move(1, 2)), 0xceeb_bc32_153d_c3be),
+            (hash_of(&Order::Open { limit: 3 }), 0x9007_8fd8_3e34_34f9),
+        ];
+        for (place, (found, expected)) in golden.into_iter().enumerate() {
+            assert_eq!(found, expected, "value {place}");
+        }
     }
 
     #[test]

@@ -4,10 +4,12 @@ mod chunk_decoder;
 mod chunks;
 mod digest;
 pub(crate) mod encoding;
-mod fingerprint;
 mod hash;
+pub(crate) mod hashed;
 mod reasons;
+pub(crate) mod record;
 mod serialized;
+mod shape;
 
 use alloc::format;
 use alloc::string::String;
@@ -22,6 +24,8 @@ use serde::de::DeserializeOwned;
 use self::chunks::{Chunks, Reader};
 pub use self::encoding::{Encoding, EncodingError, decode_command, encode_command};
 pub use self::hash::hash_of;
+use self::hashed::StoresHashes;
+use self::serialized::Head;
 pub use self::serialized::Serialized;
 use crate::machine::{ApplyContext, MalformedSnapshot, StateMachine};
 use crate::{Position, RequestError, Timestamp};
@@ -86,6 +90,10 @@ pub trait TypedStateMachine: Clone + Serialize + DeserializeOwned + Send + 'stat
     #[doc(hidden)]
     const KNOWS_CBOR: bool = true;
 
+    /// As [`StateMachine::HASHES_VALUES`].
+    #[doc(hidden)]
+    const IS_HASHED: bool = true;
+
     /// Switches the comparison of the members' states on: a member whose state differs from that of the majority rebuilds it.
     ///
     /// Each member serializes its state twice a second for that, while clients write. Equal states must give equal bytes. A
@@ -98,7 +106,8 @@ pub trait TypedStateMachine: Clone + Serialize + DeserializeOwned + Send + 'stat
     /// Applies bytes that are no command. The default panics, because a later version of the program may know them.
     ///
     /// A member proposes only what it can decode, so they come from another program. Replace this method to skip bytes that
-    /// no version knows, in the same way on all members.
+    /// no version knows, in the same way on all members. A command that carries a hash never gets here, because some version
+    /// knows it: the member halts before it.
     ///
     /// # Panics
     /// Always, unless replaced.
@@ -112,7 +121,7 @@ pub trait TypedStateMachine: Clone + Serialize + DeserializeOwned + Send + 'stat
     /// Reads the state from a snapshot of a former [`VERSION`](Self::VERSION).
     ///
     /// [`decode_command`] decodes `state` as the former type. The default reads only CBOR, as this type, which is enough if all
-    /// new fields have `#[serde(default)]`.
+    /// new fields have `#[serde(default)]`. `state` has no hash, so the former type may have other names.
     ///
     /// # Errors
     /// [`MalformedSnapshot`] if `state` is not a state of that version.
@@ -190,10 +199,22 @@ impl<T: TypedStateMachine> StateMachine for T {
     type Snapshot = Serialized<T>;
 
     const NEEDS_ITS_CHUNKS: bool = false;
+    const HASHES_VALUES: bool = T::IS_HASHED;
+
+    fn stores_hashes(&self) -> StoresHashes {
+        if T::IS_HASHED {
+            StoresHashes::OnceMembersAgree
+        } else {
+            StoresHashes::Never
+        }
+    }
 
     fn apply(&mut self, at: ApplyContext, command: &[u8]) -> T::Reply {
         match decode_for::<T>(command) {
             Some(command) => TypedStateMachine::apply(self, at, command),
+            None if hashed::has_hash(command) => {
+                panic!("{}", EncodingError::other_type::<T::Command>())
+            }
             None => self.apply_unknown(at.position, command),
         }
     }
@@ -201,7 +222,7 @@ impl<T: TypedStateMachine> StateMachine for T {
     fn check_command(&self, command: &[u8]) -> Result<(), RequestError> {
         let is_switch = encoding::switch_in(command).is_some();
         let decoded = decode_for::<T>(command).filter(|_| !is_switch);
-        let version = T::version_of(&decoded.ok_or(RequestError::UNDECODABLE)?);
+        let version = T::version_of(&decoded.ok_or_else(|| RequestError::unreadable(command))?);
         if version > self.version_in_force() {
             return Err(RequestError::NOT_SWITCHED);
         }
@@ -276,10 +297,13 @@ impl<T: TypedStateMachine> StateMachine for T {
     fn restore(chunks: &mut dyn Iterator<Item = Bytes>) -> Result<Self, MalformedSnapshot> {
         let mut reader = Reader::new(chunks);
         let version = reader.version().ok_or(MalformedSnapshot("no version"))?;
+        let hash = reader.hash();
         match version.cmp(&T::VERSION) {
-            Ordering::Equal => {
-                decode_state(&mut reader).map_err(|_| MalformedSnapshot("not a state of this type"))
-            }
+            Ordering::Equal => match hash {
+                Some(hash) => decode_hashed(hash, &mut reader).ok_or(MalformedSnapshot::OTHER_TYPE),
+                None => decode_state(&mut reader)
+                    .map_err(|_| MalformedSnapshot("not a state of this type")),
+            },
             Ordering::Less => T::upgrade(version, reader.rest()),
             Ordering::Greater => {
                 T::upgrade(version, reader.rest()).map_err(|_| MalformedSnapshot::LATER_VERSION)
@@ -310,8 +334,31 @@ fn decode_state<T: TypedStateMachine>(reader: &mut Reader<'_>) -> Result<T, Stri
     }
 }
 
+/// Decodes a state that carries `hash`. Returns `None` if another type has written it.
+fn decode_hashed<T: TypedStateMachine>(hash: u64, reader: &mut Reader<'_>) -> Option<T> {
+    let state: T = reader.decode_postcard().ok()?;
+    if hash_of(&state) == hash {
+        return Some(state);
+    }
+    // The chunks that were read are freed by now.
+    let chunks = chunks::encode(Encoding::Postcard, T::VERSION, &state).ok()?;
+    let length = chunks.iter().map(Bytes::len).sum();
+    let hash_again = || read_back::<T>(chunks.clone()).map(|again| hash_of(&again));
+    hashed::varies(length, hash_again).then_some(state)
+}
+
+/// Decodes a state that was just encoded.
+fn read_back<T: TypedStateMachine>(chunks: Chunks) -> Result<T, String> {
+    let mut chunks = chunks.into_iter();
+    let mut reader = Reader::new(&mut chunks);
+    reader.version();
+    decode_state(&mut reader)
+}
+
 fn decode_for<T: TypedStateMachine>(command: &[u8]) -> Option<T::Command> {
-    if T::KNOWS_CBOR {
+    if let Some((hash, postcard)) = hashed::split_value(command) {
+        hashed::decode(hash, postcard)
+    } else if T::KNOWS_CBOR {
         decode_command(command)
     } else {
         encoding::from_postcard(command).ok()
@@ -319,7 +366,7 @@ fn decode_for<T: TypedStateMachine>(command: &[u8]) -> Option<T::Command> {
 }
 
 /// Encodes a state of the present version, and checks that a start can read it.
-fn encode_checked<T: TypedStateMachine>(state: &T) -> Result<Chunks, String> {
+fn encode_checked<T: TypedStateMachine>(head: Head, state: &T) -> Result<Chunks, String> {
     /// Size up to which the chunks are kept during the check, in bytes. A larger state is encoded
     /// twice, so that its bytes and its decoded copy need memory only in turn.
     const KEPT_BYTES_MAX: usize = 16 << 20;
@@ -327,21 +374,24 @@ fn encode_checked<T: TypedStateMachine>(state: &T) -> Result<Chunks, String> {
     let encode = || chunks::encode(T::ENCODING, T::VERSION, state);
     let chunks = encode()?;
     let kept = (chunks.len() <= KEPT_BYTES_MAX / chunks::CHUNK_BYTES).then(|| chunks.clone());
-    let read = {
-        let mut chunks = chunks.into_iter();
-        let mut reader = Reader::new(&mut chunks);
-        reader.version();
-        decode_state(&mut reader)
-    };
-    T::ENCODING.check(state, read)?;
-    kept.map_or_else(encode, Ok)
+    let read = shape::check(T::ENCODING, state, read_back(chunks))?;
+    let has_hash = head.may_have_hash && T::IS_HASHED && T::ENCODING == Encoding::Postcard;
+    let header = has_hash.then(|| hashed::state_header(&read));
+    drop(read);
+    let mut chunks = kept.map_or_else(encode, Ok)?;
+    if let Some(header) = header {
+        chunks::insert_header(&mut chunks, header);
+    }
+    Ok(chunks)
 }
 
-/// Encodes a state in the form of the `version` in force, and checks that a start can read it.
-fn encode_state<T: TypedStateMachine>(version: u16, state: &T) -> Result<Chunks, EncodingError> {
+/// Encodes a state in the form of the version in force, and checks that a start can read it.
+fn encode_state<T: TypedStateMachine>(head: Head, state: &T) -> Result<Chunks, EncodingError> {
+    let version = head.version;
     if version == T::VERSION {
-        return encode_checked(state).map_err(|cause| T::ENCODING.error::<T>(&cause));
+        return encode_checked(head, state).map_err(|cause| T::ENCODING.error::<T>(&cause));
     }
+    // It gets no hash, because only `downgrade` knows the former type.
     let former = state.downgrade()?;
     let why = match T::upgrade(version, &former).map(|read| read.version_in_force()) {
         Ok(read) if read == version => {

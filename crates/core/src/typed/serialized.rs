@@ -6,18 +6,27 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::chunks::{self, Chunks};
+use super::hashed::{self, STATE_HEADER_BYTES};
 use super::{Encoding, EncodingError};
 use crate::{MalformedSnapshot, SnapshotSource};
 
-/// Function that encodes a state behind its version.
-type Encode<T> = fn(u16, &T) -> Result<Chunks, EncodingError>;
+/// Function that encodes a state behind its head.
+type Encode<T> = fn(Head, &T) -> Result<Chunks, EncodingError>;
+
+/// What precedes the state in a snapshot.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Head {
+    pub(super) version: u16,
+    /// `true` if all readers know hashes.
+    pub(super) may_have_hash: bool,
+}
 
 /// Snapshot of a state that is serialized as a whole, by the thread that writes it to disk.
 ///
 /// Its first two bytes are a version, in little-endian order.
 #[derive(Debug)]
 pub struct Serialized<T> {
-    version: u16,
+    head: Head,
     state: Option<T>,
     encode: Encode<T>,
     rest: Chunks,
@@ -26,15 +35,18 @@ pub struct Serialized<T> {
 impl<T: Serialize> Serialized<T> {
     /// Creates a snapshot of `state`, whose type has this version. postcard encodes it.
     pub const fn new(version: u16, state: T) -> Self {
-        Self::encoded_by(version, state, |version, state| {
-            let encoded = chunks::encode(Encoding::Postcard, version, state);
+        Self::encoded_by(version, state, |head, state| {
+            let encoded = chunks::encode(Encoding::Postcard, head.version, state);
             encoded.map_err(|error| EncodingError::new(alloc::format!("postcard: {error}")))
         })
     }
 
     pub(super) const fn encoded_by(version: u16, state: T, encode: Encode<T>) -> Self {
         Self {
-            version,
+            head: Head {
+                version,
+                may_have_hash: false,
+            },
             state: Some(state),
             encode,
             rest: Chunks::new(),
@@ -52,15 +64,20 @@ impl<T: Serialize> Serialized<T> {
         chunks.for_each(|chunk| whole.extend_from_slice(&chunk));
         let version = whole.first_chunk().copied().map(u16::from_le_bytes);
         let version = version.ok_or(MalformedSnapshot("no version"))?;
-        whole.drain(..size_of::<u16>());
+        let hash = hashed::state_hash(&whole[size_of::<u16>()..]);
+        whole.drain(..size_of::<u16>() + hash.map_or(0, |_| STATE_HEADER_BYTES));
         Ok((version, whole))
     }
 }
 
 impl<T: Serialize + Send + 'static> SnapshotSource for Serialized<T> {
+    fn add_hash(&mut self) {
+        self.head.may_have_hash = true;
+    }
+
     fn prepare(&mut self) -> Result<(), EncodingError> {
         if let Some(state) = &self.state {
-            self.rest = (self.encode)(self.version, state)?;
+            self.rest = (self.encode)(self.head, state)?;
             self.state = None;
         }
         Ok(())

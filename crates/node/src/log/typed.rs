@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use quorate_core::{ReadLevel, RequestError, StateMachine, TypedStateMachine};
+use quorate_core::{EncodingError, ReadLevel, RequestError, StateMachine, TypedStateMachine};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
@@ -12,9 +12,20 @@ use crate::runtime::buffers;
 use crate::runtime::clock::deadline_after;
 use crate::{Applied, Node};
 
-/// Encodes a command, and logs the cause if that fails.
+/// Encodes a command with its hash. The member removes that if the log stores none yet.
+pub fn write_command<S: TypedStateMachine>(command: &S::Command) -> Result<Bytes, EncodingError> {
+    buffers::short_lived(&|bytes| {
+        if S::IS_HASHED {
+            S::ENCODING.write_hashed(command, bytes)
+        } else {
+            S::ENCODING.write(command, bytes)
+        }
+    })
+}
+
+/// Does the same, and logs the cause if that fails.
 pub fn encode<S: TypedStateMachine>(command: &S::Command) -> Result<Bytes, RequestError> {
-    buffers::short_lived(&|bytes| S::ENCODING.write(command, bytes)).map_err(|error| {
+    write_command::<S>(command).map_err(|error| {
         tracing::error!(%error, "command not proposed");
         RequestError::UNDECODABLE
     })

@@ -476,6 +476,7 @@ impl TypedStateMachine for Catalog {
 
     const VERSION: u16 = 4;
     const KNOWS_CBOR: bool = false;
+    const IS_HASHED: bool = false;
 
     fn apply(&mut self, at: ApplyContext, orders: Vec<Order>) -> Vec<Outcome> {
         let apply = |order| Self::apply(self, at.time, order);

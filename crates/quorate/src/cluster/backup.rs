@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
-use quorate_core::{MalformedSnapshot, Position, ReadLevel, StateMachine};
+use quorate_core::{MalformedSnapshot, Position, ReadLevel, SnapshotSource, StateMachine};
 use quorate_engine::Restore;
 use quorate_node::embedded::files::{BackupFile, load_catalog};
 use quorate_node::embedded::folders;
@@ -274,7 +274,9 @@ pub(super) fn write_machine<S: StateMachine>(
     backup: &BackupFile,
     path: PathBuf,
 ) -> Result<(), ClusterError> {
-    let pieces = Pieces::new(Box::new(machine.snapshot()), backup.has_lengths);
+    let mut snapshot = machine.snapshot();
+    snapshot.add_hash();
+    let pieces = Pieces::new(Box::new(snapshot), backup.has_lengths);
     let mut pieces = pieces.map_err(ClientError::from)?;
     let written = backup.begin(&path).and_then(|mut file| {
         pieces.try_for_each(|piece| file.append(&piece))?;

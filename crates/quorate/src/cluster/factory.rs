@@ -1,8 +1,10 @@
 //! Source of the machines of one log, in memory or on disk.
 
+use std::any::type_name;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use quorate_core::{MalformedSnapshot, Position, StateMachine};
 use quorate_engine::KeptState;
@@ -11,6 +13,7 @@ use quorate_node::log::machines::Machines;
 
 use super::builds::Builds;
 use super::machine::{AnyMachine, Boxed, Chunks, Erased};
+use super::other_type::name_type;
 use super::stops::{Guard, Work};
 use super::{DiskMachine, LogContext};
 
@@ -40,7 +43,10 @@ impl Constructors {
         Self::InMemory {
             may_be_slow,
             empty: Arc::new(move |log| Box::new(Erased(empty(log)))),
-            restore: |chunks| Ok(Box::new(Erased(S::restore(chunks)?))),
+            restore: |chunks| match S::restore(chunks) {
+                Ok(machine) => Ok(Box::new(Erased(machine))),
+                Err(error) => Err(name_type(error, type_name::<S>())),
+            },
         }
     }
 
@@ -80,6 +86,7 @@ impl Constructors {
             log: Arc::new(LogContext { name }),
             folders: Arc::new(Folders::new(root)),
             guard: Arc::default(),
+            hosts_read_hashes: Arc::default(),
         }
     }
 }
@@ -92,6 +99,8 @@ pub(super) struct Factory {
     folders: Arc<Folders>,
     pub(super) builds: Option<Arc<Builds>>,
     pub(super) guard: Arc<Guard>,
+    /// `true` once the catalog says that all hosts read values with a hash.
+    pub(super) hosts_read_hashes: Arc<AtomicBool>,
 }
 
 /// Logs why a machine on disk could not load a snapshot, and returns the error for the copy.

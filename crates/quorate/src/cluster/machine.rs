@@ -7,8 +7,10 @@ use std::any::Any;
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use quorate_core::parts::StoresHashes;
 use quorate_core::{
     ApplyContext, Batch, EncodingError, MalformedSnapshot, Position, RequestError, Restorer,
     SnapshotSource, StateMachine, Timestamp,
@@ -119,6 +121,7 @@ macro_rules! erase {
             fn read_stored_reply(&self, stored: &[u8]) -> Option<AnyReply>;
             fn check_command(&self, command: &[u8]) -> Result<(), RequestError>;
             fn halted(&self) -> Option<&str>;
+            fn stores_hashes(&self) -> StoresHashes;
             fn replay(&mut self, batches: Batches<'_>) -> Option<(ApplyContext, Batch)>;
             fn apply_switch(&mut self, at: ApplyContext, version: u16);
             fn advance(&mut self, time: Timestamp);
@@ -165,6 +168,10 @@ macro_rules! erase {
 
             fn halted(&self) -> Option<&str> {
                 self.0.halted()
+            }
+
+            fn stores_hashes(&self) -> StoresHashes {
+                self.0.stores_hashes()
             }
 
             fn replay(&mut self, batches: Batches<'_>) -> Option<(ApplyContext, Batch)> {
@@ -222,6 +229,14 @@ macro_rules! erase {
             fn halted(&self) -> Option<&str> {
                 let fenced = || self.factory.guard.is_fenced().then_some(FENCED);
                 self.inner.halted().or(self.is_held_back.then_some(HELD_BACK)).or_else(fenced)
+            }
+
+            fn stores_hashes(&self) -> StoresHashes {
+                let do_agree = self.factory.hosts_read_hashes.load(Ordering::Relaxed);
+                match self.inner.stores_hashes() {
+                    StoresHashes::Never => StoresHashes::Never,
+                    _ => StoresHashes::OnceHostsAgree(do_agree),
+                }
             }
 
             fn replay(&mut self, batches: Batches<'_>) -> Option<(ApplyContext, Batch)> {
@@ -360,6 +375,10 @@ impl SnapshotSource for Buffered {
 }
 
 impl SnapshotSource for AnySnapshot {
+    fn add_hash(&mut self) {
+        self.source.add_hash();
+    }
+
     fn prepare(&mut self) -> Result<(), EncodingError> {
         self.guard.run(self.work, || self.source.prepare())
     }
@@ -391,7 +410,7 @@ impl<S: StateMachine> DynReply for ReplyOf<S> {
     }
 
     fn encode(&self) -> Result<Bytes, RequestError> {
-        encode_answer(&self.0)
+        encode_answer::<S, _>(&self.0)
     }
 }
 

@@ -26,6 +26,7 @@ mod lookup;
 mod machine;
 mod on_disk;
 mod orders;
+mod other_type;
 mod ready;
 mod restore;
 mod rfc3339;
@@ -158,6 +159,7 @@ impl Cluster {
             service: ServiceTracker::new(id),
             stops: Arc::clone(&stops),
             certificate_valid_for: None,
+            hosts_read_hashes: Arc::default(),
             #[cfg(feature = "archive")]
             archiver: archiver.clone(),
         };

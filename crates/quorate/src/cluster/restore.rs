@@ -84,7 +84,13 @@ impl Restore {
     }
 
     /// Makes the files of the founder `own` in `dir`. Returns the version of its state. Blocks.
-    fn make_files(self, kind: &Kind, own: NodeId, dir: &Path) -> Result<u16, ClusterError> {
+    fn make_files(
+        self,
+        kind: &Kind,
+        own: NodeId,
+        dir: &Path,
+        has_hashes: bool,
+    ) -> Result<u16, ClusterError> {
         let (position, state) = match self.origin {
             Origin::Backup(ref path) => {
                 let folders = dir.parent().unwrap_or(dir).to_owned();
@@ -106,6 +112,7 @@ impl Restore {
             Origin::State(position, state) => (position, *state),
             Origin::Stopped(_) => unreachable!("`import` has built its state"),
         };
+        let state = state.with_hashes(has_hashes);
         let version = state.machine().version_in_use();
         let position = self
             .used
@@ -313,9 +320,10 @@ impl Cluster {
         let kind = restore.kind.clone();
         let own = self.id();
         let to = dir.to_owned();
+        let has_hashes = self.0.front.view.borrow().catalog.is_fourth;
         let made = spawn_blocking(move || {
             let kind = &kinds.0[&restore.kind];
-            restore.make_files(kind, own, &to)
+            restore.make_files(kind, own, &to, has_hashes)
         });
         let version = made
             .await

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -61,6 +61,8 @@ pub(super) struct Typed {
     pub(super) stops: Arc<Stops>,
     /// Time until the first certificate of this host expires, if it has any.
     pub(super) certificate_valid_for: Option<Duration>,
+    /// As [`Factory::hosts_read_hashes`].
+    pub(super) hosts_read_hashes: Arc<AtomicBool>,
     #[cfg(feature = "archive")]
     pub(super) archiver: Option<Arc<super::archive::Archiver>>,
 }
@@ -77,6 +79,12 @@ fn tell_archiver(driver: &Driver<Typed>, former: Option<&Arc<Catalog>>) {
 
 #[cfg(not(feature = "archive"))]
 const fn tell_archiver(_: &Driver<Typed>, _: Option<&Arc<Catalog>>) {}
+
+/// Lets the copies store hashes, which all hosts read since version 4 of the catalog.
+fn tell_copies_about_hashes(driver: &Driver<Typed>) {
+    let shared = &driver.program.hosts_read_hashes;
+    shared.store(driver.keeper().catalog().is_fourth, Ordering::Relaxed);
+}
 
 /// Returns the log of the catalog, and the logs whose copies on this host may serve.
 fn local_logs(driver: &Driver<Typed>) -> Vec<LocalLog> {
@@ -191,6 +199,7 @@ impl Program for Typed {
         let timeouts = self.timeouts;
         let threads = Arc::clone(&self.view_threads);
         let accepted = Arc::clone(&self.accepted_builds);
+        let hosts_read_hashes = Arc::clone(&self.hosts_read_hashes);
         #[cfg(feature = "archive")]
         let archiver = self.archiver.clone();
         Box::pin(async move {
@@ -198,7 +207,8 @@ impl Program for Typed {
             let constructors = constructors_of(kind, id, &opening).map_err(JournalError::Config)?;
             let guard = guard.map_err(JournalError::Config)?;
             let root = folders::of_copy(&host.dir(), &Self::name(id));
-            let factory = constructors.factory(opening.name.clone(), root, &accepted);
+            let mut factory = constructors.factory(opening.name.clone(), root, &accepted);
+            factory.hosts_read_hashes = hosts_read_hashes;
             let factory = Arc::new(factory.guarded_by(guard));
             if let Some(folders) = factory.folders() {
                 host.keep_space_of(Arc::downgrade(folders));
@@ -298,6 +308,7 @@ impl Program for Typed {
     }
 
     fn publish(driver: &mut Driver<Self>) {
+        tell_copies_about_hashes(driver);
         let mut health = driver.keeper().view();
         driver.program.stops.follow(driver, &health);
         if is_view_current(driver, &health) {
@@ -369,6 +380,7 @@ impl Program for Typed {
     }
 
     fn publish_new_logs(driver: &mut Driver<Self>, copies: &[CopyId]) {
+        tell_copies_about_hashes(driver);
         let keeper = driver.keeper();
         let serving = copies
             .iter()

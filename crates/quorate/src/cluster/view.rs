@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::parts::without_hash;
 use quorate_core::{ClusterId, NodeId, ReadLevel, RequestError};
 use quorate_engine::HistoryId;
 use quorate_node::Node;
@@ -366,7 +367,10 @@ impl Front {
 
     async fn call(&self, request: Request) -> Answer {
         // Requests from this process pass no port, and must not succeed only while the log is here.
-        let (bytes, limit) = (request.body.len() as u64, self.request_bytes_max);
+        let (bytes, limit) = (
+            without_hash(&request.body).len() as u64,
+            self.request_bytes_max,
+        );
         if bytes > limit {
             return Err(RequestError::TooLarge { bytes, limit });
         }

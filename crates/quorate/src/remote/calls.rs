@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::parts::{StoresHashes, strip_hash};
 use quorate_core::{
-    ClusterId, Position, ReadLevel, ReadOptions, ReadStamp, RequestError, StateMachine,
-    encode_command,
+    ClusterId, Position, ReadLevel, ReadOptions, ReadStamp, RequestError, SnapshotSource,
+    StateMachine, encode_command,
 };
 use quorate_node::Node;
 use quorate_node::host::overload::{Arrivals, CallLimit};
@@ -18,8 +19,8 @@ use tokio::time::timeout;
 use super::export::Exports;
 use super::machine::Codec;
 use super::messages::{
-    Answer, Call, Request, Target, WITH_LENGTHS, WITH_TIMES, WITHOUT_COMMANDS, write_commands,
-    write_history, write_times,
+    Answer, Call, Request, Target, WITH_HASHES, WITH_LENGTHS, WITH_TIMES, WITHOUT_COMMANDS,
+    write_commands, write_history, write_times,
 };
 use super::queries::Queries;
 use super::view_threads::ViewThreads;
@@ -140,7 +141,10 @@ impl<S: StateMachine> Calls<S> {
                 Ok((0, why.unwrap_or_default().into()))
             }
             Call::IsRunning => Ok((self.queries.is_running(&body).into(), Bytes::new())),
-            Call::Export { id, level, after } => self.export(id, level.after(after)).await,
+            Call::Export { id, level, after } => {
+                self.export(id, level.after(after), body == WITH_HASHES)
+                    .await
+            }
             Call::Piece { id, number } => Box::pin(self.piece(id, number)).await,
             Call::EndExport { id } => {
                 self.exports.close(id);
@@ -157,17 +161,24 @@ impl<S: StateMachine> Calls<S> {
     }
 
     async fn read(&self, options: ReadOptions, bytes: Bytes) -> Answer {
-        let query = (self.codec.query)(&bytes).ok_or(RequestError::UNDECODABLE)?;
+        let query = (self.codec.query)(&bytes).ok_or_else(|| RequestError::unreadable(&bytes))?;
         self.queries.answer(&self.node, options, query, bytes).await
     }
 
-    async fn export(&self, id: u64, options: ReadOptions) -> Answer {
+    async fn export(&self, id: u64, options: ReadOptions, wants_hash: bool) -> Answer {
         let retry_after = self.retry_after();
         let turn = self
             .exports
             .take_turn(id)
             .ok_or(RequestError::Overloaded { retry_after })?;
-        let copy = |state: &S, stamp: ReadStamp| (stamp.applied, state.snapshot());
+        let copy = move |state: &S, stamp: ReadStamp| {
+            let mut snapshot = state.snapshot();
+            // Each host has to read a backup.
+            if wants_hash && state.stores_hashes() != StoresHashes::OnceHostsAgree(false) {
+                snapshot.add_hash();
+            }
+            (stamp.applied, snapshot)
+        };
         let (position, snapshot) = self.node.read(options, copy).await?;
         let has_lengths = self.codec.needs_its_chunks;
         Exports::open(turn, Box::new(snapshot), has_lengths);
@@ -218,8 +229,21 @@ impl<S: StateMachine> Calls<S> {
             return Ok((from.get().max(1), Bytes::new()));
         };
         Ok(found?.map_or_else(Default::default, |found| {
-            let times = (body == WITH_TIMES).then(|| write_times(found.times()));
-            let list = write_commands(found.commands().chain(times));
+            let wants_hashes = body == WITH_HASHES;
+            let times = (wants_hashes || body == WITH_TIMES).then(|| write_times(found.times()));
+            // A machine with its own snapshots has its own commands, which only look like a hash.
+            let keeps_bytes = wants_hashes || self.codec.needs_its_chunks;
+            let commands = found.commands().map(|(at, command)| {
+                (
+                    at,
+                    if keeps_bytes {
+                        command
+                    } else {
+                        strip_hash(command)
+                    },
+                )
+            });
+            let list = write_commands(commands.chain(times));
             (found.next().get(), list)
         }))
     }

@@ -5,18 +5,21 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_core::parts::has_hash;
 use quorate_core::{
-    ClusterId, Encoding, Position, ReadOptions, StateMachine, TypedStateMachine, decode_command,
+    ClusterId, Encoding, MalformedSnapshot, Position, ReadOptions, StateMachine, TypedStateMachine,
 };
 #[cfg(doc)]
 use quorate_core::{ReadLevel, RequestError};
 use quorate_engine::HistoryId;
-use quorate_node::runtime::buffers;
+use quorate_node::log::typed::write_command;
 use quorate_node::{Applied, SessionConfig};
 use quorate_transport::Caller;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::feed::{Feed, FeedCursor};
+use super::machine::encode_value;
 use super::{ClientError, ClusterMachine, Members, Watch};
 
 /// Addresses, timeouts and encryption of a [`Client`].
@@ -124,8 +127,9 @@ impl<S: StateMachine> Client<S> {
     where
         S: TypedStateMachine,
     {
-        let bytes = buffers::short_lived(&|bytes| S::ENCODING.write(command, bytes))?;
-        decode(&self.members.apply(S::version_of(command), bytes).await?)
+        let bytes = write_command::<S>(command)?;
+        let applied = self.members.apply(S::version_of(command), bytes).await;
+        decode(&applied.map_err(ClientError::naming::<S::Command>)?)
     }
 
     /// Does the same for a machine with its own encoding, which gets these bytes.
@@ -170,8 +174,8 @@ impl<S: StateMachine> Client<S> {
     where
         S: ClusterMachine,
     {
-        let query = Encoding::encode_in_any(query)?.into();
-        decode(&self.members.query(query).await?)
+        let query = encode_value::<S, _>(query)?;
+        decode_answer::<S>(self.members.query(query).await)
     }
 
     /// Answers a query with the consistency that `options` ask for, a [`ReadLevel`] or a
@@ -190,8 +194,8 @@ impl<S: StateMachine> Client<S> {
     where
         S: ClusterMachine,
     {
-        let query = Encoding::encode_in_any(query)?.into();
-        decode(&self.members.read(options.into(), query).await?)
+        let query = encode_value::<S, _>(query)?;
+        decode_answer::<S>(self.members.read(options.into(), query).await)
     }
 
     /// Returns the answer to a query as [`Self::query`] does, and again whenever it has changed.
@@ -199,8 +203,8 @@ impl<S: StateMachine> Client<S> {
     where
         S: ClusterMachine,
     {
-        let query = Encoding::encode_in_any(query).map(Bytes::from);
-        Watch::new(Arc::clone(&self.members), query.map_err(ClientError::from))
+        let query = encode_value::<S, _>(query).map_err(ClientError::from);
+        Watch::new(Arc::clone(&self.members), query, decode_answer::<S>)
     }
 
     /// Returns a copy of the whole state.
@@ -221,8 +225,13 @@ impl<S: StateMachine> Client<S> {
         if is_later_state(reply.first(), S::VERSION) {
             return Err(ClientError::Answer(position));
         }
-        let reply =
-            S::restore(&mut reply.into_iter()).map_err(|_| ClientError::Answer(position))?;
+        let reply = S::restore(&mut reply.into_iter()).map_err(|why| {
+            if why == MalformedSnapshot::OTHER_TYPE {
+                ClientError::other_type::<S>()
+            } else {
+                ClientError::Answer(position)
+            }
+        })?;
         Ok(Applied { position, reply })
     }
 
@@ -250,12 +259,28 @@ impl<S: StateMachine> Client<S> {
     }
 }
 
-pub(super) fn decode<T: DeserializeOwned>(
+/// Decodes the reply to a command. Its one error tells callers that the command was applied.
+fn decode<T: Serialize + DeserializeOwned>(
     answer: &Applied<Bytes>,
 ) -> Result<Applied<T>, ClientError> {
     let position = answer.position;
-    let reply = decode_command(&answer.reply).ok_or(ClientError::Answer(position))?;
+    let reply = Encoding::decode(&answer.reply).map_err(|error| {
+        tracing::error!(%position, %error, "cannot read the reply to a command");
+        ClientError::Answer(position)
+    })?;
     Ok(Applied { position, reply })
+}
+
+/// Decodes the outcome of a query.
+fn decode_answer<S: ClusterMachine>(
+    outcome: Result<Applied<Bytes>, ClientError>,
+) -> Result<Applied<S::Answer>, ClientError> {
+    let Applied { position, reply } = outcome.map_err(ClientError::naming::<S::Query>)?;
+    match Encoding::decode(&reply) {
+        Ok(reply) => Ok(Applied { position, reply }),
+        Err(_) if has_hash(&reply) => Err(ClientError::other_type::<S::Answer>()),
+        Err(_) => Err(ClientError::Answer(position)),
+    }
 }
 
 /// Returns `true` if the snapshot of a typed machine that begins with this chunk is of a later

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::Either;
+use quorate_core::parts::without_hash;
 use quorate_core::{RequestError, Ticket};
 use quorate_engine::HistoryId;
 use quorate_node::log::pending::PendingRequests;
@@ -22,7 +23,8 @@ use tokio::time::{Instant, timeout};
 
 use super::calls::Service;
 use super::messages::{
-    ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, Request, read_history, split,
+    ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, READS_HASHES, Request, read_history,
+    reads_hashes, split,
 };
 use super::{ClientConfig, ClientError};
 
@@ -117,6 +119,8 @@ struct Connection {
     pending: Arc<Mutex<Pending>>,
     /// Largest body that the member accepts, in bytes.
     limit: u64,
+    /// `false` if the member runs Quorate 0.1.5.
+    reads_hashes: bool,
     /// Task of the socket, which ends when this is dropped.
     _task: JoinSet<()>,
 }
@@ -206,7 +210,7 @@ impl Remote {
             Some(connection) => connection,
             None => Box::pin(self.connect()).await?,
         };
-        let (bytes, limit) = (request.body.len() as u64, connection.limit);
+        let (bytes, limit) = (without_hash(&request.body).len() as u64, connection.limit);
         if bytes > limit {
             return Err(RequestError::TooLarge { bytes, limit });
         }
@@ -287,7 +291,7 @@ impl Remote {
         let hello = Request {
             to: None,
             call: Call::Hello { cluster },
-            body: Bytes::new(),
+            body: READS_HASHES,
         };
         let Ok((limit, history)) = connection.call(&hello).await else {
             let ended = lock(&connection.pending).ended.take();
@@ -307,6 +311,7 @@ impl Remote {
             }
         }
         connection.limit = limit;
+        connection.reads_hashes = reads_hashes(&history);
         Ok(connection)
     }
 }
@@ -350,6 +355,7 @@ impl Connection {
             requests,
             pending,
             limit: 0,
+            reads_hashes: false,
             _task: task,
         }
     }
@@ -367,8 +373,13 @@ impl Connection {
                 is_query: matches!(request.call, Call::Read { .. } | Call::Query { .. }),
             }
         };
+        let request = if self.reads_hashes {
+            request.clone()
+        } else {
+            request.clone().without_hashes()
+        };
         // If the connection has ended, its task drops the sender of the answer.
-        enqueue(&self.requests, (waiting.ticket, request.clone())).await;
+        enqueue(&self.requests, (waiting.ticket, request)).await;
         let answer = answer.await;
         // Whoever had its sender has removed the request.
         std::mem::forget(waiting);

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::ClientError;
 use super::member::Member;
 use super::members::{Members, sendable};
-use super::messages::{Call, WITH_LENGTHS};
+use super::messages::{Call, WITH_HASHES, WITH_LENGTHS};
 
 /// State of a log at one log index, which one member holds for this client until this is dropped.
 pub(crate) struct Download {
@@ -38,7 +38,7 @@ impl Members {
             let fixed = member.fixed().unwrap_or_else(|| member.clone());
             let mut download = Download::new(fixed, timeouts, id);
             let export = Call::Export { id, level, after };
-            let (position, form) = member.call(export, Bytes::new()).await?;
+            let (position, form) = member.call(export, WITH_HASHES).await?;
             download.has_lengths = form == WITH_LENGTHS;
             download.position = Position(position);
             Ok(download)

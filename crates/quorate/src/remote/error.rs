@@ -34,12 +34,24 @@ pub enum ClientError {
     /// The command or query cannot be encoded, and was not sent.
     #[error(transparent)]
     Encoding(#[from] EncodingError),
-    /// The request was carried out at this log index, but its answer cannot be decoded.
+    /// The request was carried out at this log index, but its answer cannot be decoded, or is of
+    /// another type than in this program.
     #[error(
         "the request was carried out at log index {0}, but this program cannot decode the answer: \
          install the version that the members run"
     )]
     Answer(Position),
+    /// The members have another type for the command, the query, the answer or the state. The
+    /// request had no effect.
+    #[error(
+        "`{name}` differs from the type that the members have: fields or variants were added, \
+         moved, renamed or retyped. Build this program from the source that the members run"
+    )]
+    #[non_exhaustive]
+    OtherType {
+        /// Name of the type in this program.
+        name: &'static str,
+    },
     /// The cluster has no log with this name.
     #[error("the cluster has no log {0:?}: create it first")]
     NotFound(String),
@@ -66,12 +78,25 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    pub(super) fn other_type<T>() -> Self {
+        let name = std::any::type_name::<T>();
+        Self::OtherType { name }
+    }
+
+    /// Adds the type to the refusal of a `T`, because [`RequestError`] has no room for a name.
+    pub(super) fn naming<T>(self) -> Self {
+        match self {
+            Self::Request(RequestError::OTHER_TYPE) => Self::other_type::<T>(),
+            error => error,
+        }
+    }
+
     /// Returns its kind.
     pub const fn kind(&self) -> ErrorKind {
         match self {
             Self::Request(error) => error.kind(),
             Self::Unreachable(_) | Self::TimedOut => ErrorKind::Unavailable,
-            Self::Encoding(_) | Self::Answer(_) => ErrorKind::Encoding,
+            Self::Encoding(_) | Self::Answer(_) | Self::OtherType { .. } => ErrorKind::Encoding,
             Self::NotFound(_) | Self::Gone | Self::OtherHistory { .. } => ErrorKind::NotFound,
             Self::Halted(_) => ErrorKind::Stopped,
             Self::OtherMachine { .. } => ErrorKind::Refused,

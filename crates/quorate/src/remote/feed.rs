@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use futures_core::Stream;
 use quorate_core::{
-    Position, ReadLevel, RequestError, StateMachine, Timestamp, TypedStateMachine, decode_command,
+    Encoding, Position, ReadLevel, RequestError, StateMachine, Timestamp, TypedStateMachine,
 };
 use quorate_engine::HistoryId;
 use quorate_node::runtime::background::{Background, steady_runtime};
@@ -258,7 +258,8 @@ pub enum FeedError {
          state that `skip_to_state` returns"
     )]
     Lost(Position),
-    /// This program cannot decode the command at this index. The feed continues behind it.
+    /// This program cannot decode the command at this index, or has another type for it. The feed
+    /// continues behind it.
     #[error("the command at index {0} is of another version: install the one that the members run")]
     Undecodable(Position),
     /// The cursor is of another log, or of this one before a restore or a new beginning.
@@ -325,7 +326,8 @@ impl<S: StateMachine> Feed<S> {
         first.map_or(self.page.next, |(position, _)| *position)
     }
 
-    /// Waits for the next command, and returns it as it was proposed.
+    /// Waits for the next command, and returns it as it is stored. [`Encoding::decode`] reads that
+    /// of a typed machine.
     ///
     /// # Errors
     /// [`FeedError`].
@@ -412,7 +414,10 @@ impl<S: TypedStateMachine> Feed<S> {
             time,
         }: FeedEntry<Bytes>,
     ) -> Result<FeedEntry<S::Command>, FeedError> {
-        let command = decode_command(&command).ok_or(FeedError::Undecodable(position))?;
+        let command = Encoding::decode(&command).map_err(|error| {
+            tracing::error!(%position, %error, "cannot read a command of a feed");
+            FeedError::Undecodable(position)
+        })?;
         Ok(FeedEntry {
             position,
             command,

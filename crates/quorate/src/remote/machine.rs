@@ -3,7 +3,7 @@
 use std::any::type_name;
 
 use bytes::Bytes;
-use quorate_core::{Encoding, RequestError, StateMachine, TypedStateMachine, decode_command};
+use quorate_core::{Encoding, EncodingError, RequestError, StateMachine, TypedStateMachine};
 use quorate_node::log::retries::NO_ANSWER;
 use quorate_node::runtime::buffers;
 use quorate_node::runtime::tasks::leave_worker;
@@ -16,7 +16,7 @@ use super::nesting::is_too_deep;
 /// closure.
 pub trait Queryable: TypedStateMachine {
     /// Question of a client. While clients and members run different programs, change it only by
-    /// new variants at the end.
+    /// new variants at the end. After other changes, they refuse each other's values.
     type Query: Serialize + DeserializeOwned + Send + 'static;
     /// Answer to a query. The same rule holds.
     type Answer: Serialize + DeserializeOwned + Send + 'static;
@@ -121,9 +121,8 @@ impl<S: Queryable> ClusterMachine for S {
         }
         // After a change to CBOR, the log must get no more postcard, which the types may soon be
         // unable to read.
-        quorate_node::log::typed::encode::<S>(
-            &decode_command(&command).ok_or(RequestError::UNDECODABLE)?,
-        )
+        let decoded = Encoding::decode(&command).map_err(|_| RequestError::unreadable(&command))?;
+        quorate_node::log::typed::encode::<S>(&decoded)
     }
 }
 
@@ -150,7 +149,7 @@ impl<S: ClusterMachine> Codec<S> {
     pub(super) fn plain() -> Self {
         Self {
             command: S::accept_command,
-            reply: encode_answer,
+            reply: encode_answer::<S, _>,
             query: |query| decode_query::<S, S>(query, |machine| (machine, S::MAY_BE_SLOW)),
             needs_its_chunks: S::NEEDS_ITS_CHUNKS,
         }
@@ -166,7 +165,7 @@ pub(crate) fn decode_query<M: 'static, S: ClusterMachine>(
     if is_too_deep::<S::Query>(query) {
         return None;
     }
-    let query = decode_command(query)?;
+    let query = Encoding::decode(query).ok()?;
     Some(Box::new(move |machine| {
         let (machine, may_be_slow) = inner(machine);
         if let Some(view) = machine.view_for(&query) {
@@ -192,13 +191,27 @@ fn encode_unless_damaged<S: ClusterMachine>(answer: &S::Answer) -> Result<Bytes,
     if S::reports_damage(answer) {
         return Err(NO_ANSWER);
     }
-    encode_answer(answer)
+    encode_answer::<S, _>(answer)
 }
 
-pub(crate) fn encode_answer<T: Serialize + DeserializeOwned>(
+/// Encodes a query, a reply or an answer of the machine `S`. A connection removes its hash if the
+/// other end cannot read that.
+pub(super) fn encode_value<S: StateMachine, T: Serialize + DeserializeOwned>(
+    value: &T,
+) -> Result<Bytes, EncodingError> {
+    buffers::owned(&|bytes| {
+        if S::HASHES_VALUES {
+            Encoding::write_hashed_in_any(value, bytes)
+        } else {
+            Encoding::write_in_any(value, bytes)
+        }
+    })
+}
+
+pub(crate) fn encode_answer<S: StateMachine, T: Serialize + DeserializeOwned>(
     value: &T,
 ) -> Result<Bytes, RequestError> {
-    buffers::owned(&|bytes| Encoding::write_in_any(value, bytes)).map_err(|error| {
+    encode_value::<S, T>(value).map_err(|error| {
         tracing::error!(%error, "cannot send an answer to a client");
         RequestError::UNDECODABLE
     })

@@ -21,7 +21,7 @@ use super::connection::Remote;
 use super::download::Download;
 use super::logs::Logs;
 use super::member::Member;
-use super::messages::{Answer, Call, WITH_TIMES, read_page};
+use super::messages::{Answer, Call, WITH_HASHES, WITH_TIMES, read_page};
 use super::route::Route;
 use super::shared_query::SharedQueries;
 use super::waits::Waits;
@@ -219,13 +219,13 @@ impl Members {
         let patience = self.retrying.config().patience;
         let wait = patience / 2;
         let call = Call::Feed { from, wait };
-        let mut answer = self.ask(call, WITH_TIMES, patience).await?;
+        let mut answer = self.ask(call, WITH_HASHES, patience).await?;
         // Members drop their entries at different times.
         for member in self.retrying.members().iter().filter(|it| it.is_present()) {
             if answer.position != Position::ZERO {
                 break;
             }
-            let other = tokio::time::timeout(patience, member.call(call, WITH_TIMES)).await;
+            let other = tokio::time::timeout(patience, member.call(call, WITH_HASHES)).await;
             let other: Answer = other.unwrap_or(Err(RequestError::Unknown));
             if let Some((next, list)) = other.ok().filter(|(next, _)| *next > from.get()) {
                 (answer.position, answer.reply) = (Position(next), list);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::parts::strip_hash;
 use quorate_core::{ClusterId, NodeId, Position, ReadLevel, RequestError, SessionId, Timestamp};
 use quorate_engine::HistoryId;
 use quorate_node::log::retries::NO_ANSWER;
@@ -21,6 +22,11 @@ pub(super) const WITH_TIMES: Bytes = Bytes::from_static(&[1]);
 
 /// Body of a [`Call::Feed`] that asks only for the index behind the last applied one.
 pub(super) const WITHOUT_COMMANDS: Bytes = Bytes::from_static(&[2]);
+/// Body of a [`Call::Feed`] that asks for the log times, and for the commands with their hashes.
+/// In a [`Call::Export`], it asks for the hash of the state.
+pub(super) const WITH_HASHES: Bytes = Bytes::from_static(&[3]);
+/// Body of a [`Call::Hello`], and the end of its answer, if the sender reads values with a hash.
+pub(super) const READS_HASHES: Bytes = Bytes::from_static(&[1]);
 /// Answer to a [`Call::Export`] whose pieces have the lengths of the chunks.
 pub(super) const WITH_LENGTHS: Bytes = Bytes::from_static(&[1]);
 
@@ -28,7 +34,7 @@ pub(super) const WITH_LENGTHS: Bytes = Bytes::from_static(&[1]);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Call {
     /// Must come first. The answer is the largest body of a request, or zero for another cluster,
-    /// and the [history](write_history).
+    /// and the [history](write_history). Both may add [`READS_HASHES`].
     Hello { cluster: ClusterId },
     /// The answer is the id of a new session.
     Open { ttl: Duration },
@@ -45,8 +51,8 @@ pub(crate) enum Call {
     /// No client sends it, and a member refuses it. It keeps the numbers of the later calls.
     State { level: ReadLevel, after: Position },
     /// The answer is the log index to continue at, or zero if `from` was dropped, and a list of
-    /// commands. It comes at the latest after `wait`. The body is empty, [`WITH_TIMES`] or
-    /// [`WITHOUT_COMMANDS`].
+    /// commands. It comes at the latest after `wait`. The body is empty, [`WITH_TIMES`],
+    /// [`WITH_HASHES`] or [`WITHOUT_COMMANDS`].
     Feed { from: Position, wait: Duration },
     /// Another call follows, which is for this log of a cluster.
     To(Target),
@@ -83,6 +89,14 @@ pub(crate) enum Call {
 }
 
 impl Call {
+    /// Returns `true` if its body is a command or a query, and that of its answer may be a reply.
+    pub(super) const fn has_values(self) -> bool {
+        matches!(
+            self,
+            Self::Apply { .. } | Self::Read { .. } | Self::Query { .. } | Self::IsRunning
+        )
+    }
+
     /// Returns `true` if an overloaded host may refuse it. Other calls only continue what was
     /// admitted, or wait without work.
     pub(crate) const fn is_new_work(self) -> bool {
@@ -215,6 +229,16 @@ impl Request {
         })
     }
 
+    /// Returns this request for a member that knows no hashes.
+    pub(super) fn without_hashes(mut self) -> Self {
+        if self.call.has_values() {
+            self.body = strip_hash(self.body);
+        } else if matches!(self.call, Call::Feed { .. }) && self.body == WITH_HASHES {
+            self.body = WITH_TIMES;
+        }
+        self
+    }
+
     /// Appends the head of this request to `head`.
     pub(super) fn write_head(&self, id: u64, head: &mut Vec<u8>) {
         match self.to {
@@ -253,6 +277,12 @@ pub(crate) fn write_history(history: History) -> Bytes {
 pub(super) fn read_history(bytes: &[u8]) -> History {
     let history = postcard::from_bytes(bytes).unwrap_or(None);
     history.ok_or(NO_ANSWER)
+}
+
+/// Returns `true` if the answer to a [`Call::Hello`] says that the member reads hashes.
+pub(super) fn reads_hashes(hello: &[u8]) -> bool {
+    let history = postcard::take_from_bytes::<Option<Option<HistoryId>>>(hello);
+    history.is_ok_and(|(_, rest)| rest.starts_with(&READS_HASHES))
 }
 
 /// Encodes the commands of a feed, each as its log index and its bytes.
@@ -423,6 +453,9 @@ mod tests {
         ] {
             assert_eq!(write_history(history), golden);
             assert_eq!(read_history(golden.as_bytes()), history);
+            let longer = [golden.as_bytes(), b"\x01"].concat();
+            assert_eq!(read_history(&longer), history);
+            assert!(reads_hashes(&longer) && !reads_hashes(golden.as_bytes()));
         }
         let commands = vec![(at, "ab".into()), (Position(11), Bytes::new())];
         let list = write_commands(commands.iter().cloned());

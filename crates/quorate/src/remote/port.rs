@@ -5,12 +5,14 @@ use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorate_core::RequestError;
+use quorate_core::parts::{strip_hash, without_hash};
 use quorate_node::Node;
 use quorate_node::runtime::knob::Knob;
 use quorate_node::runtime::tasks::boxed;
@@ -23,7 +25,9 @@ use tokio::time::{Instant, sleep, timeout};
 use super::calls::{Calls, Service};
 use super::limits::{Budget, RateLimit};
 use super::machine::{ClusterMachine, Codec};
-use super::messages::{ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, Request, split, write_head};
+use super::messages::{
+    ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, READS_HASHES, Request, split, write_head,
+};
 use super::view_threads::ViewThreads;
 
 /// Largest number of unanswered requests on a connection. Beyond it, the connection is not read.
@@ -140,6 +144,7 @@ pub(crate) async fn serve(
                 port: Arc::clone(&port),
                 memory: Budget::new(SHARE_BYTES),
                 slow_requests: Semaphore::new(WAITING_MAX),
+                reads_hashes: AtomicBool::new(false),
             });
             connections.spawn(boxed(async move {
                 let client = stream.caller().to_owned();
@@ -179,6 +184,8 @@ struct Connection {
     /// Its share of the port's memory.
     memory: Budget,
     slow_requests: Semaphore,
+    /// `true` if the client has asked for replies with a hash.
+    reads_hashes: AtomicBool,
 }
 
 /// Memory of a message, in the budgets of the port and of its connection.
@@ -262,10 +269,15 @@ impl Connection {
         reader: &mut ChannelReader,
         answers: &mpsc::Sender<Outgoing>,
     ) -> io::Result<()> {
-        let Some((id, Some((Call::Hello { cluster }, _)))) = split(&reader.recv().await?) else {
+        let Some((id, Some((Call::Hello { cluster }, body)))) = split(&reader.recv().await?) else {
             return Err(ErrorKind::InvalidData.into());
         };
-        let (own, history) = self.port.service.hello();
+        let reads_hashes = body.starts_with(&READS_HASHES);
+        self.reads_hashes.store(reads_hashes, Ordering::Relaxed);
+        let (own, mut history) = self.port.service.hello();
+        if reads_hashes {
+            history = [history, READS_HASHES].concat().into();
+        }
         let is_right = cluster == own;
         let limit = u64::from(is_right) * u64::from(self.port.config.request_bytes_max);
         let answer = self.outgoing(id, None, Ok((limit, history)));
@@ -399,7 +411,7 @@ impl Connection {
     }
 
     fn reserve(self: &Arc<Self>, body: &Bytes, limit: u32) -> Result<Memory, RequestError> {
-        let (bytes, limit) = (body.len() as u64, limit.into());
+        let (bytes, limit) = (without_hash(body).len() as u64, limit.into());
         if bytes > limit {
             return Err(RequestError::TooLarge { bytes, limit });
         }
@@ -407,7 +419,10 @@ impl Connection {
     }
 
     fn outgoing(self: &Arc<Self>, id: u64, call: Option<Call>, answer: Answer) -> Outgoing {
-        let reserved = answer.and_then(|(number, body)| {
+        let reserved = answer.and_then(|(number, mut body)| {
+            if call.is_some_and(Call::has_values) && !self.reads_hashes.load(Ordering::Relaxed) {
+                body = strip_hash(body);
+            }
             match self.reserve(&body, ANSWER_BYTES_MAX) {
                 Ok(memory) => Ok((number, body, Some(memory))),
                 // The few bytes of the greeting always fit. Clients take any error there for a wrong setting.

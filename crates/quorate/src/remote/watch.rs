@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::future::poll_fn;
-use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker, ready};
@@ -10,14 +9,13 @@ use std::task::{Context, Poll, Waker, ready};
 use bytes::Bytes;
 use futures_core::Stream;
 use quorate_core::Position;
+use quorate_core::parts::without_hash;
 use quorate_node::Applied;
 use quorate_node::runtime::background::{Background, steady_runtime};
 use quorate_node::runtime::lock;
-use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::ClientError;
-use super::client::decode;
 use super::members::Members;
 use super::shared_query::{Level, QUERY_GAP, Seen, SharedQuery};
 
@@ -42,8 +40,11 @@ use super::shared_query::{Level, QUERY_GAP, Seen, SharedQuery};
 pub struct Watch<A> {
     answers: Answers,
     has_ended: bool,
-    answer: PhantomData<fn() -> A>,
+    decode: Decode<A>,
 }
+
+/// Function that decodes the outcome of a query.
+type Decode<A> = fn(Result<Applied<Bytes>, ClientError>) -> Result<Applied<A>, ClientError>;
 
 /// The part of a watch that does not depend on the state machine.
 struct Answers {
@@ -63,8 +64,12 @@ struct Offer {
     caller: Option<Waker>,
 }
 
-impl<A: DeserializeOwned> Watch<A> {
-    pub(super) fn new(members: Arc<Members>, query: Result<Bytes, ClientError>) -> Self {
+impl<A> Watch<A> {
+    pub(super) fn new(
+        members: Arc<Members>,
+        query: Result<Bytes, ClientError>,
+        decode: Decode<A>,
+    ) -> Self {
         Self {
             answers: Answers {
                 query: query.map(|bytes| members.watched.get(bytes)),
@@ -74,7 +79,7 @@ impl<A: DeserializeOwned> Watch<A> {
                 offer: Arc::default(),
             },
             has_ended: false,
-            answer: PhantomData,
+            decode,
         }
     }
 
@@ -87,7 +92,8 @@ impl<A: DeserializeOwned> Watch<A> {
     /// Safe to cancel: the watch goes on following the log. The next call gets an answer that a
     /// member has given or confirmed within the [`patience`](crate::SessionConfig::patience).
     pub async fn next(&mut self) -> Result<Applied<A>, ClientError> {
-        decode(&poll_fn(|context| self.answers.poll(context)).await?)
+        let outcome = poll_fn(|context| self.answers.poll(context)).await;
+        (self.decode)(outcome)
     }
 }
 
@@ -130,10 +136,11 @@ async fn follow(
     taken: Option<Seen>,
     offer: Arc<Mutex<Offer>>,
 ) -> ClientError {
+    // During an update, only some members send a hash.
     let is_new = |seen: &Seen| {
         taken
             .as_ref()
-            .is_none_or(|taken| taken.0.reply != seen.0.reply)
+            .is_none_or(|taken| without_hash(&taken.0.reply) != without_hash(&seen.0.reply))
     };
     let mut last = taken.clone();
     let mut is_offering = false;
@@ -187,14 +194,15 @@ async fn next_answer(
     }
 }
 
-impl<A: DeserializeOwned> Stream for Watch<A> {
+impl<A> Stream for Watch<A> {
     type Item = Result<Applied<A>, ClientError>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         if self.has_ended {
             return Poll::Ready(None);
         }
-        let answer = ready!(self.answers.poll(context)).and_then(|answer| decode(&answer));
+        let outcome = ready!(self.answers.poll(context));
+        let answer = (self.decode)(outcome);
         self.has_ended = answer.as_ref().is_err_and(|error| !error.is_retryable());
         Poll::Ready(Some(answer))
     }

@@ -30,6 +30,9 @@ pub(crate) struct Bookkeeping {
     /// Id of the archived state from which the log began. Stored as a field, and not part of the digest.
     #[serde(skip)]
     pub(crate) restored_from: Option<u64>,
+    /// `true` once the log [stores hashes](crate::hashes). Stored as a field, and not part of the digest.
+    #[serde(skip)]
+    pub(crate) has_hashes: bool,
     /// Version of the last switch. Stored as a field that older programs refuse.
     #[serde(skip)]
     pub(crate) switched: Option<u16>,
@@ -52,6 +55,7 @@ const VERSION_AT: u8 = 2;
 const AUTHOR: u8 = 3;
 /// The tags in between are those of [`Skipped`].
 const RESTORED_FROM: u8 = 7;
+const HAS_HASHES: u8 = 8;
 const SWITCHED: u8 = fields::REQUIRED + 1;
 const SEALED: u8 = fields::REQUIRED + 2;
 const GENERATION: u8 = fields::REQUIRED + 3;
@@ -81,6 +85,9 @@ impl Bookkeeping {
         if let Some(id) = self.restored_from {
             fields::push(&mut bytes, RESTORED_FROM, id);
         }
+        if self.has_hashes {
+            fields::push(&mut bytes, HAS_HASHES, 1);
+        }
         if let Some(version) = self.switched {
             fields::push(&mut bytes, SWITCHED, version.into());
         }
@@ -103,6 +110,7 @@ impl Bookkeeping {
                 VERSION_AT => at = Position(fields::number(value)?),
                 AUTHOR => this.author = Some(NodeId(fields::number(value)?)),
                 RESTORED_FROM => this.restored_from = Some(fields::number(value)?),
+                HAS_HASHES => this.has_hashes = true,
                 SWITCHED => this.switched = Some(fields::number(value)?.try_into().ok()?),
                 SEALED => this.is_sealed = true,
                 GENERATION => {
@@ -138,6 +146,9 @@ mod tests {
         let restored = Bookkeeping::decode(&later(7)).expect("valid fields");
         assert_eq!(restored.restored_from, Some(7));
         assert_eq!(restored.encode(), later(7));
+        let hashed = Bookkeeping::decode(&later(8)).expect("valid fields");
+        assert!(hashed.has_hashes && !restored.has_hashes);
+        assert_eq!(hashed.encode(), [&grown[..], &[8, 1, 1]].concat());
         book.author = Some(NodeId(7));
         assert_eq!(book.encode(), later(3));
         let author = Bookkeeping::decode(&later(3)).map(|read| read.author);

@@ -297,9 +297,10 @@ impl<S: StateMachine> Restored<S> {
             time: self.bookkeeping.time,
             switched: self.bookkeeping.switched,
             restored_from: self.bookkeeping.restored_from,
+            has_hashes: self.bookkeeping.has_hashes,
             ..Bookkeeping::default()
         };
-        SnapshotStream::new(&bookkeeping, Some(self.machine.snapshot()))
+        SnapshotStream::new(&bookkeeping, Some(bookkeeping.snapshot_of(&self.machine)))
     }
 
     /// Returns the description of the snapshot. `None` for an empty state.

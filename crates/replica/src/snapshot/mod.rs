@@ -60,7 +60,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         let image = match content {
             SnapshotContent::State(replaced) => {
-                SnapshotStream::new(book, Some(self.state.machine.snapshot())).replacing(replaced)
+                let machine = book.snapshot_of(&self.state.machine);
+                SnapshotStream::new(book, Some(machine)).replacing(replaced)
             }
             SnapshotContent::InPlace => SnapshotStream::new(book, None),
             SnapshotContent::Entries(entries) => SnapshotStream::of_entries(entries),
@@ -92,7 +93,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if applied == Position::ZERO || self.condition.is_loading() {
             return None;
         }
-        let machine = Some(self.state.machine.snapshot());
+        let machine = Some(self.state.bookkeeping.snapshot_of(&self.state.machine));
         let stream = SnapshotStream::new(&self.state.bookkeeping, machine);
         Some((applied, epoch, stream))
     }

@@ -136,6 +136,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return Err(refusal);
         }
         self.due |= Concerns::WRITES;
+        let command = self.storable(command);
         self.writes.submit(clock.now, ticket, call, command)
     }
 

@@ -7,6 +7,7 @@ mod crowd;
 mod early_commit;
 mod entries;
 mod fetching;
+mod hashes;
 mod health;
 mod log_time;
 mod notices;

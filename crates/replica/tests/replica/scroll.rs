@@ -1,6 +1,7 @@
 //! State machine that keeps all commands.
 
 use bytes::Bytes;
+use quorate_core::parts::StoresHashes;
 use quorate_core::{
     ApplyContext, DiskState, Encoding, EncodingError, MalformedSnapshot, Restorer, SnapshotSource,
     StateMachine, Timestamp,
@@ -20,6 +21,8 @@ pub(crate) struct Scroll {
     /// Note of the last save, if the state is on disk. It is empty before the first.
     pub(crate) note: Option<Bytes>,
     pub(crate) is_restored: bool,
+    /// `Some` if it stands for a typed machine.
+    pub(crate) hashes: Option<StoresHashes>,
 }
 
 impl Scroll {
@@ -89,6 +92,10 @@ impl StateMachine for Scroll {
 
     fn disk_state(&mut self) -> Option<&mut dyn DiskState<Self>> {
         self.note.is_some().then_some(self)
+    }
+
+    fn stores_hashes(&self) -> StoresHashes {
+        self.hashes.unwrap_or(StoresHashes::Never)
     }
 
     fn release_state(&mut self) -> bool {

@@ -48,7 +48,7 @@ pub struct SkippedCommand {
     pub position: Position,
     /// Its log time.
     pub time: Timestamp,
-    /// Its bytes. [`decode_command`](quorate_core::decode_command) reads those of a typed machine.
+    /// Its bytes. [`Encoding::decode`](quorate_core::Encoding::decode) reads those of a typed machine.
     pub command: Bytes,
     /// Sentence that says why it is left out.
     pub reason: String,

@@ -4,6 +4,7 @@ mod client;
 mod encodings;
 mod feed;
 mod other_history;
+mod other_types;
 mod versions;
 
 use std::path::Path;

@@ -4,6 +4,7 @@ mod admission;
 mod backups;
 mod catalog;
 mod clients;
+mod edited_types;
 mod failures;
 mod halts;
 mod machines;

@@ -24,7 +24,7 @@ struct Search {
 
 impl Archive {
     /// Returns the commands that the logs with this name have applied between two moments, both
-    /// included. [`decode_command`](quorate_core::decode_command) reads those of a typed machine.
+    /// included. [`Encoding::decode`](quorate_core::Encoding::decode) reads those of a typed machine.
     ///
     /// The list lacks the commands that have expired, and those that are not uploaded yet.
     /// [`Cluster::until_archived`](crate::Cluster::until_archived) waits for the latter.
