@@ -206,7 +206,17 @@ pub(crate) enum Order {
         goals: Goals,
     },
     /// Deletes a log with all its data
-    Drop { log: String },
+    Drop {
+        log: String,
+        /// Refuses unless the name means the log with this id, as `logs --json` shows it
+        #[arg(long, value_name = "ID")]
+        log_id: Option<u32>,
+        /// Goes on although the archive lacks the last writes, which are then lost for good
+        #[arg(long)]
+        unarchived: bool,
+    },
+    /// Erases what a log has deleted from the disks of its hosts, and lets it expire in the archive
+    Erase { log: String },
     /// Changes the protocol, the replication mode or the guarantees of a running log
     Policy {
         log: String,
@@ -404,6 +414,9 @@ pub(crate) struct Restore {
     /// moment, use `show --at`
     #[arg(long = "as", value_name = "NAME")]
     pub(crate) new_name: Option<String>,
+    /// Refuses unless the name means the log with this id, as `logs --json` shows it
+    #[arg(long, value_name = "ID", conflicts_with_all = ["all", "new_name"])]
+    pub(crate) log_id: Option<u32>,
     #[command(flatten)]
     pub(crate) goals: Goals,
 }
@@ -418,6 +431,9 @@ pub(crate) struct Rescue {
     /// Leaves out a command that stops its log
     #[arg(long, value_name = "LOG:INDEX", value_parser = parse_skipped)]
     pub(crate) skip: Vec<(String, u64)>,
+    /// Saves a log whose best copy is damaged behind this index, and gives the later writes up
+    #[arg(long, value_name = "LOG:INDEX", value_parser = parse_skipped)]
+    pub(crate) accept_damage: Vec<(String, u64)>,
 }
 
 fn parse_skipped(text: &str) -> Result<(String, u64), &'static str> {

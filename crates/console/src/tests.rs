@@ -227,6 +227,67 @@ async fn a_restore_counts_the_writes_that_it_discards() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
+async fn a_restore_warns_of_the_data_of_an_earlier_log_with_that_name() {
+    let site = Site::start(1).await;
+    site.ok(&["create", "a", "--kind", "seats"]).await;
+    site.seat("a", 0..2).await;
+    let index = site.json(&["commands", "a"]).await[1]["index"].to_string();
+    let id = site.json(&["logs"]).await[0]["id"].to_string();
+    let drop = ["drop", "a", "--yes", "--log-id", &id];
+    site.ok(&drop).await;
+    site.ok(&["create", "a", "--kind", "seats"]).await;
+    site.seat("a", 5..6).await;
+    site.fails(&drop, 1, "is not the name of log").await;
+
+    let restore = ["restore", "a", "--at", &index];
+    site.fails(&restore, 1, "belongs to a former log").await;
+    site.ok(&["drop", "a", "--yes"]).await;
+    site.confirms(&restore, "belongs to a former log").await;
+    assert_eq!(site.json(&["query", "a"]).await, 2);
+    site.cluster.shutdown().await;
+}
+
+/// Returns the files below `dir` that have this text.
+fn files_with(dir: &Path, text: &str) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
+        let path = entry.path();
+        found.extend(files_with(&path, text));
+        let bytes = std::fs::read(&path).unwrap_or_default();
+        if String::from_utf8_lossy(&bytes).contains(text) {
+            found.push(path);
+        }
+    }
+    found
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
+async fn an_erasure_removes_a_deleted_row_from_all_files() {
+    const SECRET: &str = "the address of a customer";
+    let site = Site::start(3).await;
+    site.ok(&["create", "db", "--kind", "sql"]).await;
+    let create = format!("CREATE TABLE t AS SELECT 'stays' AS a UNION SELECT '{SECRET}'");
+    site.ok(&["sql", "db", &create, "--write"]).await;
+    site.cluster.host(1).rewrite_snapshots().await.unwrap();
+    let delete = "DELETE FROM t WHERE a != 'stays'";
+    site.ok(&["sql", "db", delete, "--write"]).await;
+    assert!(!files_with(&site.cluster.dir(1), SECRET).is_empty());
+
+    site.confirms(&["erase", "db"], "first vacuums").await;
+    for host in 1..=3 {
+        let files = files_with(&site.cluster.dir(host), SECRET);
+        assert!(files.is_empty(), "{files:?}");
+    }
+    assert_eq!(
+        site.ok(&["sql", "db", "SELECT a FROM t"]).await,
+        "a\nstays\n"
+    );
+    site.cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_archive_of_the_operator_goes_through_the_socket() {
     let site = Site::start(1).await;
     site.ok(&["create", "a", "--kind", "seats"]).await;

@@ -385,6 +385,14 @@ fn undo(site: &mut Site, load: &Load) {
     load.check(site);
 }
 
+fn delete(site: &mut Site, load: &Load) {
+    assert_eq!(site.request("PUT /globex", "").0, 200);
+    let outputs = site.follow("Delete a tenant's data", 0, &[]);
+    assert_has(&outputs[0], "no host has what");
+    assert_has(&outputs[1], "is dropped");
+    load.check(site);
+}
+
 fn skip(site: &mut Site, load: &Load) {
     let cut_in_two = format!("{}é", "x".repeat(199));
     let address = site.machines[&2].http.clone();
@@ -499,6 +507,7 @@ fn each_duty_of_the_runbook_keeps_the_writes_that_it_promises() {
     site.follow("Replace a host", 0, &[]);
     load.check(site);
     assert_eq!(site.json("logs --host 3"), Value::Array(Vec::new()));
+    delete(site, load);
 
     assert_eq!(site.followed.len(), PAGE.matches("\n## ").count());
 }

@@ -6,7 +6,7 @@ use crate::batch::{Batch, JournalRecord};
 use crate::compaction::Reserve;
 use crate::config::{SEGMENT_BYTES_MAX, SMALL_RECORD_BYTES};
 use crate::error::{At, is_full};
-use crate::format::{RecordHeader, record_bytes, segment_name};
+use crate::format::{PAGE, RecordHeader, record_bytes, segment_name};
 use crate::head::{Head, HeadFile};
 use crate::scan::Cursor;
 use crate::segments::{Segments, SpareSegment};
@@ -33,6 +33,8 @@ pub struct Journal<D: Disk> {
     /// Set if the last write failed because the disk was full.
     pub(crate) blocked: bool,
     pub(crate) reserve: Reserve,
+    /// Record that begins a new segment although the current one has room, unless the disk is full.
+    pub(crate) segment_start: Mark,
     pub(crate) failed: Option<JournalError>,
 }
 
@@ -284,7 +286,10 @@ impl<D: Disk> Journal<D> {
         let tail = &store.segments.tail;
         let left = tail.capacity - tail.offset - self.batch.bytes;
         let full = store.segments.room() == SpareSegment::Full;
-        if needed <= left {
+        let begins_segment = self.cursor.next == self.segment_start
+            && !full
+            && tail.offset + self.batch.bytes > PAGE;
+        if needed <= left && !begins_segment {
             let reserved = full && bytes > SMALL_RECORD_BYTES;
             let kept = if reserved {
                 self.config.reserve_bytes

@@ -333,6 +333,7 @@ fn assemble<D: Disk>(
         acknowledged: cursor.next.prev(),
         blocked: false,
         reserve: Reserve::Unwanted,
+        segment_start: Mark::ZERO,
         failed: None,
     };
     journal.make_room()?;

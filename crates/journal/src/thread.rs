@@ -76,12 +76,16 @@ struct Shared {
     tail_free: AtomicU64,
     /// Size of the spare segment, or zero while the disk is full.
     spare_bytes: AtomicU64,
+    /// Oldest record in any segment.
+    first: AtomicU64,
 }
 
 #[derive(Default)]
 struct Queue {
     entries: Vec<JournalRecord>,
     reclaim: Option<Mark>,
+    /// The one of these entries that is to begin a new segment.
+    segment_start: Option<Mark>,
     stopping: bool,
     failed: Option<JournalError>,
     /// Set while the thread waits and must be woken.
@@ -145,6 +149,8 @@ impl Shared {
             .store(if is_held { 0 } else { free }, Ordering::Relaxed);
         let bytes = journal.spare_bytes().unwrap_or_default();
         self.spare_bytes.store(bytes, Ordering::Release);
+        let first = journal.head.head.first_mark;
+        self.first.store(first.get(), Ordering::Release);
     }
 
     fn note_sync(&self, begun: Instant) {
@@ -208,6 +214,7 @@ impl JournalThread {
             tail_bytes: journal.tail_space().0.into(),
             tail_free: journal.tail_space().1.into(),
             spare_bytes: AtomicU64::new(journal.spare_bytes().unwrap_or_default()),
+            first: AtomicU64::new(journal.head.head.first_mark.get()),
         });
         let shared_journal = Arc::new(Mutex::new(SharedJournal {
             journal: Some(journal),
@@ -246,6 +253,27 @@ impl JournalThread {
         self.shared
             .change(|queue| queued = self.shared.add(queue, entries));
         queued
+    }
+
+    /// Queues a record that begins a new segment, so that all records before it can be
+    /// [reclaimed](Self::reclaim). On a full disk, the record stays in the current segment.
+    ///
+    /// # Errors
+    /// The error with which the journal failed.
+    #[doc(hidden)]
+    pub fn append_to_new_segment(&self, entry: JournalRecord) -> Result<(), JournalError> {
+        let mut queued = Ok(());
+        self.shared.change(|queue| {
+            queue.segment_start = Some(entry.mark);
+            queued = self.shared.add(queue, [entry]);
+        });
+        queued
+    }
+
+    /// Returns the oldest record that is still in a segment.
+    #[doc(hidden)]
+    pub fn first(&self) -> Mark {
+        Mark(self.shared.first.load(Ordering::Acquire))
     }
 
     /// Does what [`append`](Self::append) does, but does not wake the thread, so that more records can share the sync. Call

@@ -381,12 +381,39 @@ pub fn create_from_state<L: ReplicatedLog, S: StateMachine>(
     log: &L::Config,
     (position, state): (Position, Restored<S>),
 ) -> Result<(), StartError> {
+    let digest = state.machine().digest();
+    create_founder::<L, S>(dir, (cluster, id), log, (position, state), digest)
+}
+
+/// Does the same with an `empty` machine. As in any new log, the founders do not compare those: they
+/// may run different releases.
+///
+/// # Errors
+/// As [`create_from_state`].
+pub fn create_empty<L: ReplicatedLog, S: StateMachine>(
+    dir: &Path,
+    member: (ClusterId, NodeId),
+    log: &L::Config,
+    position: Position,
+    empty: S,
+) -> Result<(), StartError> {
+    create_founder::<L, S>(dir, member, log, (position, Restored::empty(empty)), 0)
+}
+
+/// Only directories with the same position and the same `digest` found a log together.
+fn create_founder<L: ReplicatedLog, S: StateMachine>(
+    dir: &Path,
+    (cluster, id): (ClusterId, NodeId),
+    log: &L::Config,
+    (position, state): (Position, Restored<S>),
+    digest: u64,
+) -> Result<(), StartError> {
     // A snapshot stands for at least one entry.
     let position = position.max(Position(1));
     let Some((epoch, record)) = L::first_record(log, position) else {
         return refuse("this log cannot begin with a restored state".to_owned());
     };
-    let digest = state.machine().digest().rotate_left(32) ^ position.get();
+    let digest = digest.rotate_left(32) ^ position.get();
     create(
         dir,
         (cluster, id),

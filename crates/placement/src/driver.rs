@@ -296,6 +296,8 @@ pub struct Opening {
     pub voters: Vec<NodeId>,
     /// `true` if an empty copy founds the log with those voters. Otherwise it joins them.
     pub founds: bool,
+    /// Log index behind which such a founder begins.
+    pub begins_behind: Position,
     /// Number of the log's latest generation.
     pub generation: u32,
     /// `false` while the catalog is inherited, so that the log does not follow it yet.

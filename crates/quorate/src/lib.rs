@@ -97,8 +97,8 @@ pub use quorate_transport::{ClientTls, TlsFiles};
 #[cfg(feature = "archive")]
 pub use self::cluster::archive;
 pub use self::cluster::{
-    BackupInfo, Cluster, ClusterConfig, ClusterError, DiskMachine, Led, LogContext, Skip,
-    SkippedCommand, TestCluster,
+    BackupInfo, Cluster, ClusterConfig, ClusterError, DiskMachine, DropOptions, Led, LogContext,
+    Skip, SkippedCommand, TestCluster,
 };
 pub use self::remote::feed::{Feed, FeedCursor, FeedEntry, FeedError};
 pub use self::remote::{

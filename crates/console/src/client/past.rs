@@ -251,6 +251,9 @@ impl Client<'_> {
         for (log, index) in &rescue.skip {
             offline = offline.skip_command(log, Position(*index));
         }
+        for (log, index) in &rescue.accept_damage {
+            offline = offline.accept_damage(log, Position(*index));
+        }
         let archive = with_progress(store::create(&rescue.to)?);
         let saved = archive.save_stopped(dirs, &offline).await;
         let (text, outcome) = reports(saved, "saved", self.global.json);

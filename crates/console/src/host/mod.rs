@@ -1,5 +1,6 @@
 //! The host's side: it runs orders, and looks at the present.
 
+mod deletions;
 mod founding;
 mod looks;
 mod losses;

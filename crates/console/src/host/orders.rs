@@ -10,7 +10,7 @@ use super::session::Session;
 use crate::arguments::{Goals, Order, Wait};
 use crate::failure::{Failure, UNKNOWN};
 use crate::machines::Present;
-use crate::output::{counted, escape, list, size};
+use crate::output::{counted, escape, list};
 use crate::{Result, moments};
 
 /// Number of the commands that `skip` shows.
@@ -77,8 +77,13 @@ impl Session {
                 self.begin(format!("create log {log:?}"), created).await?;
                 self.done(&format!("log {log:?} serves")).await
             }
-            Order::Drop { log } if self.awaits_restore(&log) => self.give_up(&log).await,
-            Order::Drop { log } => self.drop_log(&log).await,
+            Order::Drop { log, .. } if self.awaits_restore(&log) => self.give_up(&log).await,
+            Order::Drop {
+                log,
+                log_id,
+                unarchived,
+            } => self.drop_log(&log, log_id, unarchived).await,
+            Order::Erase { log } => self.erase(&log).await,
             Order::Policy { log, policy, wait } => self.set_policy(&log, policy, wait).await,
             Order::Copies { log, copies, wait } => {
                 self.confirm_goals(&log, None, Some(copies)).await?;
@@ -226,28 +231,6 @@ impl Session {
             return Ok(());
         }
         self.confirm_for(&log, warnings.join("\n")).await
-    }
-
-    async fn drop_log(&mut self, name: &str) -> Result {
-        let log = self.log(name).await?;
-        let writes = match self.last_index(&log).await {
-            Some(index) => format!("all its writes, up to index {index}"),
-            None => "all its writes".to_owned(),
-        };
-        let way_back = match self.cluster().archive().await {
-            Ok(_) => {
-                "`restore` can bring back what is archived, for as long as the archive keeps it"
-            }
-            Err(_) => "This host has no archive that could bring them back",
-        };
-        let warning = format!(
-            "That deletes log {name:?} with {writes} ({}). {way_back}.",
-            size(log.bytes)
-        );
-        self.confirm_for(&log, warning).await?;
-        self.begin(format!("drop log {name:?}"), self.cluster().drop(name))
-            .await?;
-        self.done(&format!("log {name:?} is dropped")).await
     }
 
     async fn set_policy(&mut self, name: &str, policy: Policy, wait: Wait) -> Result {

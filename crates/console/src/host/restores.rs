@@ -6,6 +6,7 @@ use std::sync::Arc;
 use quorate::archive::{self, Archive, ArchiveError, Moment};
 use quorate::{CatalogLog, Cluster, LogHealth, LogSpec, Position};
 
+use super::deletions::check_is_meant;
 use super::session::Session;
 use crate::arguments::{Goals, Restore, Source};
 use crate::failure::{DAMAGED, Failure};
@@ -45,6 +46,18 @@ impl Session {
             }
             None => self.find(name).await,
         };
+        check_is_meant(name, order.log_id, present.as_ref())?;
+        if moment != Moment::Latest && archive.is_of_former_log(name, moment).await? {
+            let warning = format!(
+                "That moment belongs to a former log {name:?}, which was dropped or replaced. If \
+                 the name was given to another tenant, this is the data of the earlier one."
+            );
+            // A present log brings a question of its own.
+            match present {
+                Some(_) => self.note(warning).await?,
+                None => self.confirm(warning).await?,
+            }
+        }
         if let Some(log) = present {
             let latest = async || Some(archive.spans(name).await.ok()?.last()?.last);
             let end = match moment {
@@ -53,9 +66,10 @@ impl Session {
             };
             last = self.confirm_discard(&log, Some(end), &order.goals).await?;
             // The goals in the archive may be some seconds old.
-            restore = restore
-                .replacing()
-                .spec(spec_of(self.cluster(), &log, &order.goals));
+            restore =
+                restore
+                    .replacing_only(log.id)
+                    .spec(spec_of(self.cluster(), &log, &order.goals));
         } else if order.goals.policy.is_some() || order.goals.copies.is_some() {
             let archived = archive
                 .logs()
@@ -128,6 +142,7 @@ impl Session {
             .map_err(|why| Failure::new(DAMAGED, format_args!("that is no backup: {why}")))?;
         let machine = host.machines.for_new_log(Some(&backup.kind))?;
         let present = self.find(name).await;
+        check_is_meant(name, order.log_id, present.as_ref())?;
         let end = Moment::Index(backup.position);
         let mut spec = order.goals.apply_to(LogSpec::default());
         let mut last = None;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use quorate::simulation::Outcome;
-use quorate::{Cluster, ErrorKind, LogSpec, ReadLevel};
+use quorate::{Cluster, DropOptions, ErrorKind, LogSpec, ReadLevel};
 use quorate_node::runtime::simulated::reach;
 use quorate_sqlite::{ConstraintKind, Database, Error, SqlError, Statement, params};
 
@@ -294,6 +294,7 @@ impl Bank {
             .restore::<quorate_sqlite::Sqlite>("copy", spec, path)
             .await?;
         self.check(cluster, "copy").await?;
-        Ok(cluster.drop("copy").await?)
+        let options = DropOptions::default().unarchived();
+        Ok(cluster.drop_with("copy", options).await?)
     }
 }

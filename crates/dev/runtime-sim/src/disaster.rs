@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use quorate::archive::{Archive, ArchiveError};
 use quorate::simulation::{Outcome, Simulation};
-use quorate::{Cluster, ClusterError, FeedError, LogSpec, Policy, Position, ReadLevel};
+use quorate::{
+    Cluster, ClusterError, DropOptions, FeedError, LogSpec, Policy, Position, ReadLevel,
+};
 use quorate_node::runtime::simulated::reach;
 use quorate_runtime_sim::list::List;
 use quorate_runtime_sim::store::FaultyStore;
@@ -44,7 +46,8 @@ impl Disaster {
             let outcome = restored.await;
             if is_main_refused(outcome.as_ref()) && has_dropped_entries(cluster).await {
                 // Only its entries could show that it is empty. This operator knows that.
-                let _ = cluster.drop(MAIN).await;
+                let options = DropOptions::default().unarchived();
+                let _ = cluster.drop_with(MAIN, options).await;
             }
             tracing::info!(?outcome, "`restore_all` has ended");
             self.is_restored.set(matches!(outcome, Some(Ok(_))));

@@ -8,7 +8,8 @@ use std::time::Duration;
 use quorate::archive::{ArchiveError, Moment, Restore};
 use quorate::simulation::elapsed;
 use quorate::{
-    Applied, Client, Cluster, ClusterError, LogSpec, Position, ReadLevel, StateMachine, Timestamp,
+    Applied, Client, Cluster, ClusterError, DropOptions, LogSpec, Position, ReadLevel,
+    StateMachine, Timestamp,
 };
 use quorate_node::runtime::simulated::reach;
 use quorate_runtime_sim::list::{Item, List};
@@ -127,7 +128,12 @@ impl Operator {
             }
             _ => {
                 let created = self.cluster.create::<List>(name, spec);
-                self.order(tenant, Base::Items(Vec::new()), created).await?;
+                let log = self.order(tenant, Base::Items(Vec::new()), created).await?;
+                let used = tenant.used_before(history_of(&log));
+                if used > 0 && self.shared.has_settled.get() {
+                    reach("a name is used again");
+                    check_begins_above(&log, used).await;
+                }
             }
         }
         Some(())
@@ -254,16 +260,20 @@ impl Operator {
                 sleep(Duration::from_millis(20)).await;
             }
         };
+        let mut options = DropOptions::default();
+        if self.dice.one_in(3) {
+            options = options.unarchived();
+        }
         book.may_end.set(true);
         tenant.expected.borrow_mut().push(Expected::Nothing);
         let outcome = tokio::select! {
             biased;
             never = follow_silences => never,
-            outcome = self.cluster.drop(name) => outcome,
+            outcome = self.cluster.drop_with(name, options) => outcome,
         };
         note_outcome(tenant, outcome)?;
-        // Under faults, a host that is cut off may not know of the drop.
-        book.is_replaced.set(self.shared.has_settled.get());
+        let is_protected = self.shared.has_settled.get() || !self.shared.is_careless.get();
+        book.is_replaced.set(is_protected);
         tenant.dropped.replace(Some(book));
         // The health may not show yet that a host has just become silent.
         let unaware: Vec<_> = heard

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use quorate::simulation::{Outcome, Simulation};
 use quorate::{
-    Client, ClientError, Cluster, ClusterConfig, ErrorKind, LogSpec, ReadLevel, Timestamp,
+    Client, ClientError, Cluster, ClusterConfig, DropOptions, ErrorKind, LogSpec, ReadLevel,
+    Timestamp,
 };
 use quorate_node::runtime::simulated::{own_id, reach, root, wall_time};
 use tokio::time::{sleep, timeout};
@@ -194,7 +195,8 @@ impl Rollout {
             cluster.restore(name, spec, &backup).await?
         };
         check_version(&further, 1 + self.dice.below(2) as u16).await?;
-        cluster.drop(name).await?;
+        let options = DropOptions::default().unarchived();
+        cluster.drop_with(name, options).await?;
 
         let mut watch = log.watch(&());
         let expiry = async {

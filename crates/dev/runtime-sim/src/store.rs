@@ -50,6 +50,10 @@ pub struct Faults {
     /// Part of the paths to which nothing can be written.
     pub refused_puts: Option<&'static str>,
     pub refuses_deletes: bool,
+    /// `true` if no object can be replaced, as under a retention lock.
+    pub is_locked: bool,
+    /// Part of the paths whose next upload is stored, but gets no answer.
+    pub lost_answer: Option<&'static str>,
     /// Bytes a second that all uploads share. Each is given up after 30 s.
     pub uplink: Option<usize>,
     uploads: usize,
@@ -67,6 +71,8 @@ impl FaultyStore {
             delay: None,
             refused_puts: None,
             refuses_deletes: false,
+            is_locked: false,
+            lost_answer: None,
             uplink: None,
             uploads: 0,
         };
@@ -163,8 +169,21 @@ impl ObjectStore for FaultyStore {
             return self.request(async { Err(failure("denied")) }).await;
         }
         self.send(payload.content_length()).await?;
-        self.request(self.inner.put_opts(path, payload, options))
-            .await
+        let is_locked = self.faults().is_locked;
+        if is_locked && self.inner.head(path).await.is_ok() {
+            let denied = Error::PermissionDenied {
+                path: path.to_string(),
+                source: "the object is locked".into(),
+            };
+            return self.request(async { Err(denied) }).await;
+        }
+        let outcome = self.request(self.inner.put_opts(path, payload, options));
+        let outcome = outcome.await;
+        let is_meant = |part: &mut &str| path.as_ref().contains(*part);
+        match self.faults().lost_answer.take_if(is_meant) {
+            Some(_) => Err(failure("no answer")),
+            None => outcome,
+        }
     }
 
     async fn put_multipart_opts(

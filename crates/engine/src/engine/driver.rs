@@ -137,7 +137,8 @@ pub trait Driver<L: ReplicatedLog, S: StateMachine> {
     }
 
     /// Queues a task for the [`SnapshotWorker`](super::SnapshotWorker), which takes them in order.
-    /// Returns `false` if the queue is full. [`SnapshotTask::Load`] has to be accepted.
+    /// Returns `false` if the queue is full. [`SnapshotTask::Load`] and
+    /// [`SnapshotTask::ForgetEntries`] have to be accepted.
     fn queue_snapshot_task(&mut self, task: SnapshotTask<S::Snapshot>) -> bool;
 
     /// Sees each event before the replica does, for checks.

@@ -163,6 +163,8 @@ pub enum Request {
     ExpectSeal(bool),
     /// Tells a leader who is going to vote. It has no answer.
     ExpectVoters(Vec<NodeId>),
+    /// Deletes the entries that stay on disk only for other members and for feeds. It has no answer.
+    ForgetEntries,
 }
 
 /// Way in which a command is passed to the replica.
@@ -355,6 +357,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             Request::Succeed(next) => _ = replica.succeed(&next, out),
             Request::ExpectSeal(is_expected) => replica.expect_seal(is_expected),
             Request::ExpectVoters(voters) => replica.expect_voters(&voters),
+            Request::ForgetEntries => _ = driver.queue_snapshot_task(SnapshotTask::ForgetEntries),
             Request::Switch(ticket) => replica.switch_version(clock, ticket, out),
             Request::Promote {
                 ticket,

@@ -4,6 +4,9 @@
 //! segment while any log needs a record in it. So that a quiet log does not hold all later ones, its
 //! records are copied to the end, as the cleaner of a log-structured file system does (Rosenblum and
 //! Ousterhout, 1992). A copy has the stream and the number of the original, so a start may find either.
+//!
+//! A *purge* copies all needed records to a new segment. The older segments can then be removed, and
+//! with them the data that was deleted.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -35,6 +38,8 @@ pub struct SharedJournal {
     has_moved: bool,
     /// Last record that has to be copied in any case.
     unsafe_upto: Mark,
+    /// Last record that may belong to a log that was removed.
+    removed_upto: Mark,
     segment_bytes: u64,
 }
 
@@ -116,12 +121,16 @@ impl SharedJournal {
         segment_bytes: u64,
     ) -> Result<Self, JournalError> {
         let mut last = Place::default();
+        let mut removed_upto = Mark::ZERO;
         let placed = records.map(|record| {
             let (mark, location, payload) = record?;
             last = Place {
                 mark,
                 ..last.next(payload.len() as u64)
             };
+            if is_of_removed_log(&payload, logs) {
+                removed_upto = mark;
+            }
             Ok(((last, location), payload))
         });
         let found = sort_by_stream(placed, logs, |place, _, _| place)?.into_iter();
@@ -141,6 +150,7 @@ impl SharedJournal {
             reclaimed: Mark::ZERO,
             has_moved: true,
             unsafe_upto: Mark::ZERO,
+            removed_upto,
             segment_bytes,
         })
     }
@@ -246,7 +256,41 @@ impl SharedJournal {
             } else if let Some(stream) = self.streams.remove(&id) {
                 self.live_bytes -= stream.bytes();
                 self.has_moved = true;
+                self.removed_upto = self.last.mark;
             }
+        }
+    }
+
+    /// Returns `true` if a journal that begins with the record `first` may have data of a log that
+    /// was removed.
+    pub fn needs_purge(&self, first: Mark) -> bool {
+        self.removed_upto >= first
+    }
+
+    /// Lets all present records become [due](Self::copy_due). Returns an empty record, with which
+    /// the journal has to begin a new segment.
+    pub fn begin_purge(&mut self) -> JournalRecord {
+        self.unsafe_upto = self.last.mark;
+        self.has_moved = true;
+        let envelope = Envelope {
+            stream: StreamId::new(0),
+            mark: Mark::ZERO,
+            first: Mark::ZERO,
+            is_newest: false,
+        };
+        let head = envelope.wrap(&LogName::of_nobody(), &[]);
+        self.last = self.last.next(head.len() as u64);
+        // As with a copy, no log waits for it.
+        self.pending.push_back(Pending {
+            place: self.last,
+            stream: envelope.stream,
+            mark: envelope.mark,
+            is_copy: true,
+        });
+        JournalRecord {
+            mark: self.last.mark,
+            head,
+            ..JournalRecord::default()
         }
     }
 
@@ -401,6 +445,13 @@ impl SharedJournal {
             .map(|stream| (&stream.name, stream.oldest));
         all.min_by_key(|(_, place)| *place)
     }
+}
+
+/// Returns `true` if a record has data that belongs to none of the sorted `logs`.
+fn is_of_removed_log(record: &Bytes, logs: &[LogName]) -> bool {
+    Envelope::open(record).is_some_and(|(name, _, data)| {
+        !data.is_empty() && logs.binary_search_by_key(&name, LogName::as_str).is_err()
+    })
 }
 
 /// Records that a stream may need.

@@ -24,6 +24,11 @@ impl LogName {
         &self.0
     }
 
+    /// Returns a name that no log can have.
+    pub(super) fn of_nobody() -> Self {
+        Self("_".into())
+    }
+
     /// Appends the length and the characters.
     pub(super) fn write(&self, bytes: &mut Vec<u8>) {
         bytes.push(self.0.len() as u8);

@@ -93,6 +93,7 @@ pub(super) struct Worker<D: Disk, F> {
 #[derive(Clone, Copy)]
 pub(super) struct Work {
     reclaim: Option<Mark>,
+    segment_start: Option<Mark>,
     stopping: bool,
 }
 
@@ -172,6 +173,7 @@ impl<D: Disk, F: FnMut(JournalEvent)> Worker<D, F> {
     ) -> Result<(), JournalError> {
         let SharedJournal { journal, held } = shared_journal;
         let journal = journal.as_mut().expect("it is there until the end");
+        journal.segment_start = work.segment_start.unwrap_or(journal.segment_start);
         let mut bytes = 0;
         while let Some(entry) = held.front() {
             match journal.append(entry) {
@@ -263,6 +265,7 @@ impl Shared {
         std::mem::swap(&mut queue.entries, entries);
         Work {
             reclaim: queue.reclaim.take(),
+            segment_start: queue.segment_start.take(),
             stopping: queue.stopping,
         }
     }

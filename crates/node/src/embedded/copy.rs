@@ -1,10 +1,12 @@
 //! Copies of logs on this host, whatever their state machines are.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_core::{Encoding, ReadLevel, StateMachine};
 use quorate_engine::Request as Call;
 use quorate_placement::{LogState, Peer, Task};
+use tokio::time::sleep;
 
 use super::folders;
 use crate::log::request::Request;
@@ -13,6 +15,9 @@ use crate::readiness::Probed;
 use crate::runtime::tasks::spawn_blocking;
 use crate::runtime::{BoxFuture, lock};
 use crate::{Host, HostError, LogConfig, Node, OrderError};
+
+/// Time between two looks at whether a member has stored an entry.
+const DURABLE_PAUSE: Duration = Duration::from_millis(10);
 
 /// A [`Node`] without its type.
 pub trait AnyNode: Probed {
@@ -34,6 +39,9 @@ pub trait AnyNode: Probed {
     fn take_snapshot(&self) -> BoxFuture<'_, ()>;
     /// Replaces both snapshots that it keeps.
     fn rewrite_snapshots(&self) -> BoxFuture<'_, Result<(), String>>;
+    /// Gives up all snapshots and entries from before this call. The shared journal keeps the bytes
+    /// of those entries until it is purged.
+    fn forget_past(&self) -> BoxFuture<'_, Result<(), String>>;
     /// Stops the member.
     fn close(&self) -> BoxFuture<'_, ()>;
 }
@@ -110,6 +118,28 @@ impl<S: StateMachine> AnyNode for Node<S> {
                 self.touch().await.map_err(|error| error.to_string())?;
                 self.snapshot().await.map_err(|error| error.to_string())?;
             }
+            Ok(())
+        })
+    }
+
+    fn forget_past(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            self.rewrite_snapshots().await?;
+            let forget = self.push(Request::Tell(Call::ForgetEntries));
+            forget.map_err(|error| error.to_string())?;
+            // These snapshots are written behind that deletion, and so tell of its end.
+            self.rewrite_snapshots().await?;
+            // The log gives its old records up once that of the compaction is durable.
+            self.touch().await.map_err(|error| error.to_string())?;
+            self.progress().await;
+            let later = self.look(|copy| copy.applied);
+            while self.look(|copy| copy.log.durable) < later {
+                if self.has_ended() {
+                    return Err("the copy has ended".to_owned());
+                }
+                sleep(DURABLE_PAUSE).await;
+            }
+            self.progress().await;
             Ok(())
         })
     }

@@ -12,6 +12,7 @@ mod operations;
 pub mod overload;
 mod own_journal;
 pub mod policy;
+mod purge;
 mod registry;
 mod route;
 mod shared;

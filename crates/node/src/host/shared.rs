@@ -24,6 +24,7 @@ use crate::runtime::clock::Clocks;
 use crate::runtime::file_check::{Checked, FileChecker};
 use crate::runtime::headroom::Measurement;
 use crate::runtime::heartbeats::Repeater;
+use crate::runtime::knob::Knob;
 use crate::runtime::lane_limits::transport_config;
 use crate::runtime::links::Links;
 use crate::runtime::lock;
@@ -34,6 +35,8 @@ use crate::runtime::tasks::{Spawned, spawn, spawn_blocking};
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 /// Time between two looks for space on a full disk. Each goes through all records.
 const COMPACTION_PAUSE: Duration = Duration::from_secs(1);
+/// Seconds between two looks for data of removed logs. Each purge rewrites all needed records.
+const PURGE_PAUSE: Knob = Knob::new("seconds between two purges of the journal", 600, 5);
 
 /// They end when this is dropped. [`Self::stop`] waits for that.
 pub(crate) struct SharedParts {
@@ -154,8 +157,14 @@ async fn tend(
     mut stopped: oneshot::Receiver<()>,
 ) {
     let mut next_compaction = clocks.now();
+    let purge_pause = Duration::from_secs(PURGE_PAUSE.get_u64());
+    let mut next_purge = clocks.now() + purge_pause;
     loop {
         links.sweep(clocks.now());
+        if clocks.now() >= next_purge {
+            next_purge = clocks.now() + purge_pause;
+            journal.purge_removed_logs();
+        }
         let pause = match journal.copy_forward().await {
             Copying::Done => Duration::ZERO,
             Copying::NotDue => PAUSE.0,

@@ -226,6 +226,30 @@ impl SharedWriter {
         Copying::Failed
     }
 
+    /// Begins a [purge](SharedJournal::begin_purge), which [`Self::copy_forward`] carries out.
+    /// Returns the record with which the journal begins afterwards, or `None` on a full or failed disk.
+    pub(crate) fn begin_purge(&self) -> Option<Mark> {
+        self.thread.spare_bytes()?;
+        let mut table = self.directory.journal();
+        let record = table.begin_purge();
+        let first = record.mark;
+        self.thread.append_to_new_segment(record).ok()?;
+        Some(first)
+    }
+
+    /// Begins a purge if a segment may have data of a log that was removed.
+    pub(crate) fn purge_removed_logs(&self) {
+        let is_due = self.directory.journal().needs_purge(self.first());
+        if is_due && self.begin_purge().is_none() {
+            tracing::warn!("the journal keeps data of deleted logs until the disk has room");
+        }
+    }
+
+    /// Returns the oldest record that is still on disk.
+    pub(crate) fn first(&self) -> Mark {
+        self.thread.first()
+    }
+
     /// Takes one step to free space if the disk is full. Returns `true` if there was one.
     pub(crate) async fn compact(self: &Arc<Self>) -> bool {
         if self.thread.spare_bytes().is_some() {

@@ -145,7 +145,9 @@ impl<P: SnapshotSource> SnapshotThread<P> {
     pub(crate) fn push(&mut self, task: SnapshotTask<P>) -> bool {
         let backlog = &self.backlog;
         let has_room = match &task {
-            SnapshotTask::Load { .. } | SnapshotTask::Entries(EntryTask::Read { .. }) => true,
+            SnapshotTask::Load { .. }
+            | SnapshotTask::Entries(EntryTask::Read { .. })
+            | SnapshotTask::ForgetEntries => true,
             SnapshotTask::Read { .. } | SnapshotTask::Entries(_) => {
                 backlog.reads.load(Ordering::Relaxed) < READS_MAX.get()
             }

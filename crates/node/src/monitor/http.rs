@@ -6,7 +6,7 @@ use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderValue, X_CONTENT_T
 use hyper::{Method, Response, StatusCode, Uri};
 use quorate_placement::metrics::Form;
 
-use super::{Site, page};
+use super::{Site, page, panics};
 
 const PATHS: &str = "/metrics, /livez or /readyz; on the host of a cluster also /, /health, \
                      /metrics?form=compact or /ok-to-stop";
@@ -91,7 +91,7 @@ fn text(body: String) -> Answer {
 }
 
 fn refusal(status: StatusCode, why: &str) -> Answer {
-    let mut answer = text(format!("{why}\n"));
+    let mut answer = text(panics::hide_in_text(why) + "\n");
     *answer.status_mut() = status;
     answer
 }

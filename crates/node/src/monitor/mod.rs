@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `connections.rs` | the limits on connections |
 //! | `http.rs` | the paths and their answers |
+//! | `panics.rs` | the texts that no answer shows |
 //! | `member.rs` | the site of a [`Node`](crate::Node) |
 //! | `copy.rs`, `host.rs` | the metrics of one copy, and of all copies of a host |
 //! | `page/` | the JSON and the page |
@@ -15,6 +16,7 @@ mod host;
 mod http;
 pub(crate) mod member;
 mod page;
+mod panics;
 
 use std::pin::Pin;
 use std::sync::Arc;

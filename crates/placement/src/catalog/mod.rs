@@ -4,6 +4,8 @@
 //! fields and variants never change. `stored.rs` stores the fields that later versions add.
 
 mod copies;
+mod drops;
+mod erasures;
 mod order;
 mod policy;
 mod read_copies;
@@ -25,6 +27,8 @@ use quorate_core::{
 };
 use serde::{Deserialize, Serialize};
 
+use self::drops::Drops;
+use self::erasures::Erasures;
 pub use self::order::{Order, Outcome};
 pub use self::policy::Succession;
 pub use self::read_copies::ReadCopies;
@@ -133,6 +137,10 @@ pub struct Catalog {
     pub(crate) reserved: Arc<BTreeSet<String>>,
     /// Versions of the kinds of state machine.
     pub(crate) versions: BTreeMap<String, Versions>,
+    /// What it remembers of the logs that were dropped.
+    pub(crate) drops: Arc<Drops>,
+    /// Logs whose hosts have to erase their past.
+    pub(crate) erasures: Erasures,
 }
 
 /// Addresses and zone of a host, as it reports them.
@@ -268,6 +276,10 @@ pub struct Log {
     /// Policies that its name has had or was to get, the latest last. Empty before version 3.
     #[serde(skip)]
     pub(crate) former_policies: Vec<Policy>,
+    /// Log index behind which it has begun empty. Zero unless an earlier log may have had its name.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub begins_behind: Position,
 }
 
 /// One attempt to move a log, to change its policy, or to fill a new one. A log has at most one
@@ -358,6 +370,8 @@ impl Default for Catalog {
             is_fourth: false,
             reserved: Arc::default(),
             versions: BTreeMap::new(),
+            drops: Arc::default(),
+            erasures: Erasures::default(),
         }
     }
 }

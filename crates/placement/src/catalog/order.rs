@@ -160,6 +160,14 @@ pub enum Order {
     Reserve(Vec<String>),
     /// Frees a reserved name.
     Unreserve(String),
+    /// Notes that a log with this name has reached this log index. Later ones begin above it.
+    UseIndexes(String, Position),
+    /// Drops a log whose archive is behind, and remembers that for the archive.
+    DropUnarchived(LogId),
+    /// Lets the hosts of a log erase all that it has deleted from their disks.
+    Erase(LogId),
+    /// A host has carried out the erasure with this number.
+    Erased(LogId, u32, NodeId),
 }
 
 impl Order {
@@ -177,7 +185,13 @@ impl Order {
             | Self::Seal { .. }
             | Self::Succeed(..) => 2,
             Self::RememberPolicies => 3,
-            Self::UpgradeToFourth | Self::Reserve(_) | Self::Unreserve(_) => 4,
+            Self::UpgradeToFourth
+            | Self::Reserve(_)
+            | Self::Unreserve(_)
+            | Self::UseIndexes(..)
+            | Self::DropUnarchived(_)
+            | Self::Erase(_)
+            | Self::Erased(..) => 4,
             _ => 1,
         }
     }
@@ -248,6 +262,7 @@ impl Catalog {
                 let rests = evens && !self.is_upgraded;
                 self.open(change, after, rests.then_some(time))?
             }
+            Order::Erase(id) => self.erase(id)?,
             order => self.edit(time, order).map(|()| 0)?,
         };
         if counts {
@@ -293,9 +308,10 @@ impl Catalog {
     /// Applies an order that makes nothing with a number.
     fn edit(&mut self, time: Timestamp, order: Order) -> Checked {
         match order {
-            Order::Create { .. } | Order::CreateReplacement { .. } | Order::Change { .. } => {
-                unreachable!("they make a number")
-            }
+            Order::Create { .. }
+            | Order::CreateReplacement { .. }
+            | Order::Change { .. }
+            | Order::Erase(_) => unreachable!("they make a number"),
             Order::Upgrade => self.is_upgraded = true,
             Order::RememberPolicies => self.remember_policies(),
             Order::UpgradeToFourth => self.is_fourth = true,
@@ -313,6 +329,9 @@ impl Catalog {
             Order::Seal { log, after, leader } => self.seal(log, after, leader)?,
             Order::Succeed(number, succession) => self.succeed(number, succession)?,
             Order::Drop(id) => self.drop_log(id)?,
+            Order::DropUnarchived(id) => self.drop_unarchived(id)?,
+            Order::UseIndexes(name, upto) => self.use_indexes(&name, upto),
+            Order::Erased(id, number, host) => self.on_erased(id, number, host),
             Order::CancelRestore(id) => self.cancel_restore(id)?,
             Order::Copies(id, copies) => {
                 let (copies, log) = (self.check_copies(copies)?, self.log(id)?);
@@ -437,7 +456,9 @@ impl Catalog {
             self.check_unreserved(&name)?;
         }
         self.check_room(false)?;
-        self.add_log(name, kind, spec, restorer)
+        let id = self.add_log(name, kind, spec, restorer)?;
+        self.skip_used_indexes(id)?;
+        Ok(id)
     }
 
     /// Adds a log under a name that is free. The caller has checked that there is room.

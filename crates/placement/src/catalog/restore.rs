@@ -51,10 +51,10 @@ impl Log {
 }
 
 impl Catalog {
-    /// Checks that the silent hosts of a log are no majority. If they are only cut off, they would
-    /// go on acknowledging writes after the log was replaced.
+    /// Checks that the silent hosts of a log cannot acknowledge a write by themselves. If they are
+    /// only cut off, they would go on doing so after the log was dropped or replaced.
     ///
-    /// A drain is the operator's word that a silent host is dead. A log with one copy is not protected.
+    /// A drain is the operator's word that a silent host is dead.
     ///
     /// # Errors
     /// The silent hosts, and what to do about them.
@@ -72,10 +72,12 @@ impl Catalog {
                 .filter(may_run)
                 .map(ToString::to_string)
                 .collect();
-            if hosts.len() > 1 && 2 * silent.len() > hosts.len() {
+            // Any host may take itself for the primary.
+            let may_write_alone = !log.policy.keeps_acknowledged() && !silent.is_empty();
+            if may_write_alone || 2 * silent.len() > hosts.len() {
                 return Err(format!(
-                    "hosts {} have not confirmed the restore, and may still take writes for the \
-                     former log: start them, or drain those that are dead",
+                    "hosts {} have not confirmed the end of the log, and may still take writes for \
+                     it: start them, or drain those that are dead",
                     silent.join(" ")
                 ));
             }

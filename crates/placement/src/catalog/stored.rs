@@ -8,11 +8,11 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_core::{Generation, NodeId, Policy};
+use quorate_core::{Generation, NodeId, Policy, Position};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{Catalog, Change, HostEntry, Log, LogId, ReadCopies, Versions};
+use super::{Catalog, Change, Drops, Erasures, HostEntry, Log, LogId, ReadCopies, Versions};
 
 /// Fields of the catalog. postcard writes nothing for `()`, which stands for an absent field.
 #[derive(Serialize, Deserialize)]
@@ -46,17 +46,31 @@ type FormerPolicies = Vec<(LogId, Vec<Policy>)>;
 #[derive(Default, Serialize, Deserialize)]
 struct FourthAdditions {
     reserved: Arc<BTreeSet<String>>,
+    drops: Arc<Drops>,
+    /// Logs with their [`Log::begins_behind`].
+    beginnings: Vec<(LogId, Position)>,
+    erasures: Erasures,
 }
 
 impl FourthAdditions {
     fn of(catalog: &Catalog) -> Self {
+        let beginnings = catalog.all_logs().map(|(id, log)| (id, log.begins_behind));
+        let beginnings = beginnings.filter(|(_, position)| *position > Position::ZERO);
         Self {
             reserved: Arc::clone(&catalog.reserved),
+            drops: Arc::clone(&catalog.drops),
+            beginnings: beginnings.collect(),
+            erasures: catalog.erasures.clone(),
         }
     }
 
     /// Returns `None` if the catalog lacks one of the logs.
     fn add_to(self, catalog: &mut Catalog) -> Option<()> {
+        catalog.drops = self.drops;
+        for (id, position) in self.beginnings {
+            Arc::make_mut(catalog.logs.get_mut(&id)?).begins_behind = position;
+        }
+        catalog.erasures = self.erasures;
         catalog.is_fourth = true;
         catalog.reserved = self.reserved;
         Some(())
@@ -204,6 +218,8 @@ impl<Inherited, Added: Into<Option<Version>>> Stored<'_, Inherited, Added> {
             is_fourth: false,
             reserved: Arc::default(),
             versions: BTreeMap::new(),
+            drops: Arc::default(),
+            erasures: Erasures::default(),
         };
         let (second, third, fourth) = match version {
             None | Some(Version::First | Version::Inherited) => return Some(catalog),

@@ -1,5 +1,6 @@
 //! Tests of the orders, and of the stored forms.
 
+mod drops;
 mod upgraded;
 
 use super::*;

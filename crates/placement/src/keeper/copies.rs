@@ -427,6 +427,7 @@ fn opening_of(log: &Log, catalog: &Catalog) -> Opening {
         generation: log.generation_number(),
         voters: log.founders.clone(),
         founds: false,
+        begins_behind: log.begins_behind,
         has_catalog: !catalog.is_inherited,
     }
 }

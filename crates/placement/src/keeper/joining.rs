@@ -100,6 +100,7 @@ impl Keeper {
             voters,
             founds,
             generation: 0,
+            begins_behind: quorate_core::Position::ZERO,
             has_catalog: true,
         };
         self.open(CopyId::CATALOG, own, opening);

@@ -388,6 +388,19 @@ impl Keeper {
                     .any(|(id, copy)| id.log == dropped && copy.condition != Condition::Closed))
     }
 
+    /// Checks that the hosts which are silent here cannot write to a log of `catalog` by themselves.
+    ///
+    /// # Errors
+    /// Those hosts, and what to do about them.
+    pub fn check_silent_hosts(&self, catalog: &Catalog, id: LogId) -> Result<(), String> {
+        catalog.check_replaceable(&catalog.logs[&id], |host| self.heard.report(host).is_some())
+    }
+
+    /// Returns `true` if each host that is not silent was heard after this time.
+    pub fn has_heard_all_after(&self, time: Instant) -> bool {
+        self.heard.has_heard_all_after(time)
+    }
+
     /// Returns the highest index of a log that the catalog or any host has told of.
     pub fn highest_index(&self, id: LogId) -> Position {
         let Some(log) = self.catalog.logs.get(&id) else {

@@ -102,33 +102,61 @@ impl Cluster {
     /// blocks on the disk.
     ///
     /// The state has all entries of that copy, committed or not. It may lack acknowledged writes,
-    /// so prefer the copy with the greatest [`recency`](StoppedMember::recency), and without
-    /// [`damage`](StoppedMember::damage). `empty` is that of the log's kind of machine.
+    /// so prefer the copy with the greatest [`recency`](StoppedMember::recency). `empty` is that of
+    /// the log's kind of machine.
     ///
     /// # Errors
     /// [`ClusterError::NotFound`] if the stored catalog lacks the name, [`ClusterError::Refused`] if
-    /// the host has no copy, or another [`ClusterError`] if a file cannot be used or a command
-    /// panics. No backup is written then.
+    /// the host has no copy or a [damaged](Self::backup_damaged) one, or another [`ClusterError`] if
+    /// a file cannot be used or a command panics. No backup is written then.
     pub fn backup_stopped<S: StateMachine>(
         dir: &Path,
         name: &str,
         empty: impl FnOnce() -> S,
         path: impl Into<PathBuf>,
     ) -> Result<StoppedMember<S>, ClusterError> {
+        Self::backup_damaged(dir, name, Position::ZERO, empty, path)
+    }
+
+    /// Does the same for a copy that is damaged behind the log index `last_sound`, which the error
+    /// of [`Self::backup_stopped`] names. **The backup lacks the later writes.**
+    ///
+    /// # Errors
+    /// As [`Self::backup_stopped`]. It is refused if the copy is damaged behind another index.
+    pub fn backup_damaged<S: StateMachine>(
+        dir: &Path,
+        name: &str,
+        last_sound: Position,
+        empty: impl FnOnce() -> S,
+        path: impl Into<PathBuf>,
+    ) -> Result<StoppedMember<S>, ClusterError> {
         let spare = Arc::new(Mutex::new(Some(empty())));
         let load = restorer(Arc::clone(&spare));
         let empty = || lock(&spare).take().expect("it is taken only here");
-        Self::write_stopped(dir, name, empty, &load, path.into())
+        Self::write_stopped(dir, name, last_sound, empty, &load, path.into())
     }
 
-    /// Does the same for a machine on disk. It builds the state in a temporary folder beside `path`,
-    /// so the machine in the result has lost its files.
+    /// Does what [`Self::backup_stopped`] does, for a machine on disk. It builds the state in a
+    /// temporary folder beside `path`, so the machine in the result has lost its files.
     ///
     /// # Errors
     /// As [`Self::backup_stopped`].
     pub fn backup_stopped_on_disk<S: DiskMachine>(
         dir: &Path,
         name: &str,
+        path: impl Into<PathBuf>,
+    ) -> Result<StoppedMember<S>, ClusterError> {
+        Self::backup_damaged_on_disk(dir, name, Position::ZERO, path)
+    }
+
+    /// Does what [`Self::backup_damaged`] does, for a machine on disk.
+    ///
+    /// # Errors
+    /// As [`Self::backup_damaged`].
+    pub fn backup_damaged_on_disk<S: DiskMachine>(
+        dir: &Path,
+        name: &str,
+        last_sound: Position,
         path: impl Into<PathBuf>,
     ) -> Result<StoppedMember<S>, ClusterError> {
         let path = path.into();
@@ -146,7 +174,7 @@ impl Cluster {
             let load = move |chunks: Chunks<'_>| {
                 S::load(&log, &for_loaded.path, chunks).map_err(|error| not_loaded(&log, &error))
             };
-            Self::write_stopped(dir, name, || empty, &load, path.clone())
+            Self::write_stopped(dir, name, last_sound, || empty, &load, path.clone())
         };
         let written = write();
         folders::remove(&root);
@@ -196,7 +224,7 @@ impl Cluster {
     }
 
     /// Does the same for a state that has the commands up to this log index, such as an edited
-    /// backup. A restored log continues behind that index.
+    /// backup. A restored log continues far behind that index.
     ///
     /// # Errors
     /// As [`Self::backup_machine`].
@@ -212,6 +240,7 @@ impl Cluster {
     fn write_stopped<S: StateMachine>(
         dir: &Path,
         name: &str,
+        last_sound: Position,
         empty: impl FnOnce() -> S,
         load: &Restore<S>,
         path: PathBuf,
@@ -225,9 +254,8 @@ impl Cluster {
         let read = |logs| read_copy(&logs, id, log, empty, load);
         let member = StoppedLogs::open(dir)?.map_or(Ok(None), read)?;
         let member = member.ok_or_else(|| refused("no copy of this log: use another host"))?;
-        if let Some(damage) = &member.damage {
-            tracing::warn!(log = ?name, "the backup may be incomplete: {damage}");
-        }
+        check_sound(&member, last_sound, "`Cluster::backup_damaged`")
+            .map_err(ClusterError::Refused)?;
         let mut head = head_of::<S>(&log.kind, member.position);
         head.log = Some(name.to_owned());
         write_machine(member.state.machine(), &head, path)?;
@@ -258,6 +286,23 @@ pub(super) fn read_copy<S: StateMachine>(
         member.damage.get_or_insert(gap);
     }
     Ok(Some(member))
+}
+
+/// Fails if a copy is damaged, unless the caller has named the index at which its state ends.
+/// `accepting` is the call that takes that index.
+pub(super) fn check_sound<S: StateMachine>(
+    copy: &StoppedMember<S>,
+    last_sound: Position,
+    accepting: &str,
+) -> Result<(), String> {
+    let position = copy.position;
+    match &copy.damage {
+        Some(damage) if position != last_sound || position == Position::ZERO => Err(format!(
+            "the copy is damaged, and may lack writes behind index {position}: {damage}. Use \
+             another copy, or give those writes up by naming that index to {accepting}"
+        )),
+        _ => Ok(()),
+    }
 }
 
 fn head_of<S: StateMachine>(kind: &str, position: Position) -> BackupFile {

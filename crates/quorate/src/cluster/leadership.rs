@@ -24,8 +24,8 @@ impl Cluster {
     /// **Two hosts may take themselves for the leader for a while**, for example if one is paused.
     /// So pass the fence on with whatever the leader does, and let the receiver refuse a lower one
     /// than it has seen. The fence is a log index, and each leader gets a higher one than all
-    /// before it. That does not hold under a policy that can lose writes, nor across a restore
-    /// that does not know the former indexes of the name.
+    /// before it, also those of earlier logs with this name. That does not hold under a policy that
+    /// can lose writes.
     ///
     /// ```no_run
     /// # async fn run(cluster: quorate::Cluster) -> Result<(), Box<dyn std::error::Error>> {

@@ -88,6 +88,10 @@ impl Cluster {
                     Ok(client) => {
                         // In a new cluster, the first commands must not race with the switch.
                         self.switch_if_due(kind).await;
+                        #[cfg(feature = "archive")]
+                        if has_created {
+                            self.until_first_base(name, id).await;
+                        }
                         return Ok(client);
                     }
                 }

@@ -14,6 +14,8 @@ mod builds;
 #[cfg(feature = "tls")]
 mod certificates;
 mod config;
+mod drops;
+mod erase;
 mod error;
 mod factory;
 mod founding;
@@ -29,6 +31,7 @@ mod orders;
 mod other_type;
 mod ready;
 mod restore;
+mod reused_names;
 mod rfc3339;
 mod stops;
 mod testing;
@@ -52,6 +55,7 @@ use tracing::Instrument;
 
 pub use self::backup::BackupInfo;
 pub use self::config::ClusterConfig;
+pub use self::drops::DropOptions;
 pub use self::error::ClusterError;
 pub use self::kind::LogContext;
 pub use self::led::Led;
@@ -148,6 +152,7 @@ impl Cluster {
         let kinds = Arc::new(config.kinds);
         let stops = or_stop(&host, prepare(&host).await).await?;
         let program = Typed {
+            id,
             kinds: Arc::clone(&kinds),
             accepted_builds: config.accepted_builds.into(),
             renewals: tokio::sync::Semaphore::new(builds::RENEWALS_MAX).into(),
@@ -206,6 +211,7 @@ impl Cluster {
         let this = Self(Arc::new(handle));
         spawn(this.stop_after(running, end));
         spawn(this.switch_when_due());
+        spawn(this.erase_when_ordered());
         Ok(this)
     }
 

@@ -1,6 +1,5 @@
 //! Logs that begin from a backup.
 
-use std::convert::Infallible;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,6 +15,7 @@ use quorate_placement::{Catalog, CopyId, Log, LogId, LogSpec, Order};
 use quorate_replica::Restored;
 use quorate_switch::{SwitchableConfig, SwitchableLog};
 
+use super::drops::check_is_meant;
 use super::factory::Factory;
 use super::kind::{Kind, MachineType};
 use super::machine::{AnyMachine, Chunks};
@@ -28,9 +28,8 @@ use crate::{Client, ClusterMachine};
 
 /// Folder in which the first copy of a restored log is made.
 pub(super) const RESTORING: &str = "restoring";
-/// Number of log indexes that a replacing log leaves out. The former log takes writes until the
-/// restore ends, and would need 19 hours for these at a million a second.
-pub(super) const SKIPPED: u64 = 1 << 36;
+/// Number of log indexes that a restored log leaves out.
+pub(super) const SKIPPED: u64 = Catalog::SKIPPED_INDEXES;
 
 /// Deletes what an earlier process has left of its restores. Blocks.
 pub(super) fn clear(dir: &Path) {
@@ -54,13 +53,19 @@ pub(super) struct Restore {
     pub(super) origin: Origin,
     /// Further policies by which [`Cluster::create`] is to find the log.
     pub(super) former_policies: Vec<Policy>,
-    /// The log that it replaces.
+    /// The log that it replaces. [`Cluster::replace_log`] finds that, unless the caller names it.
     pub(super) former: Option<LogId>,
     /// Highest index that its name is known to have used.
     pub(super) used: Option<Position>,
     /// `true` if it may only replace a log that has applied no command.
     #[cfg(feature = "archive")]
     pub(super) only_if_empty: bool,
+}
+
+/// Version and log index of the state with which a log begins.
+struct Begun {
+    version: u16,
+    position: Position,
 }
 
 impl Restore {
@@ -83,14 +88,14 @@ impl Restore {
         })
     }
 
-    /// Makes the files of the founder `own` in `dir`. Returns the version of its state. Blocks.
+    /// Makes the files of the founder `own` in `dir`. Blocks.
     fn make_files(
-        self,
+        mut self,
         kind: &Kind,
         own: NodeId,
         dir: &Path,
         has_hashes: bool,
-    ) -> Result<u16, ClusterError> {
+    ) -> Result<Begun, ClusterError> {
         let (position, state) = match self.origin {
             Origin::Backup(ref path) => {
                 let folders = dir.parent().unwrap_or(dir).to_owned();
@@ -107,6 +112,10 @@ impl Restore {
                 {
                     tracing::warn!(log = ?self.name, ?other, "replacing a log with the backup of another");
                 }
+                // Its log has gone on behind the backup, perhaps in another cluster.
+                if head.position > Position::ZERO {
+                    self.used = self.used.max(Some(head.position));
+                }
                 (head.position, Restored::empty(machine))
             }
             Origin::State(position, state) => (position, *state),
@@ -119,7 +128,7 @@ impl Restore {
             .map_or(position, |used| used.max(position).plus(SKIPPED));
         let config = SwitchableConfig::new(self.spec.policy(), &[own], own, Life(1));
         create_from_state::<SwitchableLog, _>(dir, (CLUSTER, own), &config, (position, state))?;
-        Ok(version)
+        Ok(Begun { version, position })
     }
 
     /// Returns the name of the new log until it serves.
@@ -133,7 +142,8 @@ impl Restore {
 
 impl Cluster {
     /// Creates a log that begins with the state in a [backup](Self::backup), also one of another
-    /// cluster or policy. It has a new history, and no sessions.
+    /// cluster or policy. It has a new history, and no sessions. It begins far above the log indexes
+    /// of the backup and of all earlier logs with its name, so no id or fence repeats.
     ///
     /// Returns once the log has all its copies and serves, however long that takes. If this host
     /// ends before it has its own copy, or is silent for
@@ -174,9 +184,8 @@ impl Cluster {
     /// # Errors
     /// [`ClusterError::Refused`] if the log has another kind, if it is dropped meanwhile or is
     /// being replaced already, or while the upgrade of the catalog waits for a silent host.
-    /// It is also refused while
-    /// a majority of the log's hosts is silent and not drained, because those may still take
-    /// writes. If they fall silent during the restore, it waits, or ends as [`ClusterError::Unknown`].
+    /// As a [drop](Self::drop), it is also refused while silent hosts could take writes for the log
+    /// by themselves. If they fall silent during the restore, it waits, or ends as [`ClusterError::Unknown`].
     /// The log may be replaced then. Otherwise as [`Self::restore`].
     ///
     /// # Cancel safety
@@ -188,7 +197,7 @@ impl Cluster {
         path: impl Into<PathBuf>,
     ) -> Result<Client<S>, ClusterError> {
         #[cfg(feature = "archive")]
-        self.archive_before_drop(name).await;
+        self.try_to_archive(name).await;
         self.replace_log(Restore::of::<S>(self, name, spec, path.into())?)
             .await
             .map(Client::of)
@@ -201,6 +210,7 @@ impl Cluster {
                 .look_up_in_catalog(&restore.name, self.deadline())
                 .await?;
             let found = id.map(|id| (id, Arc::clone(&catalog.logs[&id])));
+            check_is_meant(&restore.name, restore.former, id)?;
             if let Origin::Stopped(decision) = &restore.origin {
                 decision.check_log(&restore.name, found.as_ref().map(|(id, _)| *id))?;
             }
@@ -210,9 +220,7 @@ impl Cluster {
             let kinds = &self.0.front.kinds;
             kinds.check(&log.name, &log.kind, kinds.0[&restore.kind].machine)?;
             self.until_upgraded().await?;
-            self.check_replaceable(&catalog, &log)
-                .await
-                .map_err(ClusterError::Refused)?;
+            self.check_silent_hosts(&catalog, former).await?;
             restore.former = Some(former);
             let used = self
                 .ask(move |driver| driver.keeper().highest_index(former))
@@ -232,24 +240,6 @@ impl Cluster {
             self.until_end_is_archived(former, &log).await;
             Ok(client)
         })
-    }
-
-    /// Keeps the last catalog that has a log, because the log may move during its restore.
-    async fn follow_moves(&self, log: LogId, last: &mut Arc<Catalog>) -> Infallible {
-        let mut views = self.0.front.view.clone();
-        while views.changed().await.is_ok() {
-            let catalog = self.catalog();
-            if catalog.serial > last.serial && catalog.logs.contains_key(&log) {
-                *last = catalog;
-            }
-        }
-        std::future::pending().await
-    }
-
-    async fn check_replaceable(&self, catalog: &Catalog, log: &Log) -> Result<(), String> {
-        let hosts = self.health().await.hosts;
-        let is_heard = |id| hosts.iter().any(|host| host.id == id && host.is_heard);
-        catalog.check_replaceable(log, is_heard)
     }
 
     pub(super) fn restore_log(&self, restore: Restore) -> Pending<'_, Arc<Members>> {
@@ -315,7 +305,10 @@ impl Cluster {
     }
 
     /// Makes the files of a founder in `dir`, and waits until all hosts can read them.
-    async fn prepare_files(&self, restore: Restore, dir: &Path) -> Result<(), ClusterError> {
+    async fn prepare_files(&self, mut restore: Restore, dir: &Path) -> Result<(), ClusterError> {
+        let name = restore.name.clone();
+        let (catalog, _) = self.look_up_in_catalog(&name, self.deadline()).await?;
+        restore.used = restore.used.max(catalog.used_index(&name));
         let kinds = Arc::clone(&self.0.front.kinds);
         let kind = restore.kind.clone();
         let own = self.id();
@@ -325,9 +318,13 @@ impl Cluster {
             let kind = &kinds.0[&restore.kind];
             restore.make_files(kind, own, &to, has_hashes)
         });
-        let version = made
+        let Begun { version, position } = made
             .await
             .map_err(|error| StartError::Panicked(error.to_string()))??;
+        if self.catalog().is_fourth {
+            // At a later drop, no host may be left that could tell these indexes.
+            self.order(vec![Order::UseIndexes(name, position)]).await?;
+        }
         self.until_readable(&kind, version).await
     }
 

@@ -27,6 +27,7 @@ use super::factory::{Constructors, Factory};
 use super::kind::{Kind, Kinds};
 use super::leadership::Fence;
 use super::machine::AnyMachine;
+use super::reused_names::prepare_founder;
 use super::stops::Stops;
 use super::view::{CatalogLog, Serving, View};
 use crate::remote::calls::{Calls, Presence};
@@ -48,6 +49,7 @@ pub(super) enum Receiver {
 type Opened = BoxFuture<'static, Result<OpenCopy<Receiver>, HostError>>;
 
 pub(super) struct Typed {
+    pub(super) id: NodeId,
     pub(super) kinds: Arc<Kinds>,
     pub(super) accepted_builds: Arc<[String]>,
     /// Turns of the copies that replace their snapshots for a new build.
@@ -202,6 +204,9 @@ impl Program for Typed {
         let hosts_read_hashes = Arc::clone(&self.hosts_read_hashes);
         #[cfg(feature = "archive")]
         let archiver = self.archiver.clone();
+        #[cfg(feature = "archive")]
+        super::archive::on_opening(archiver.as_deref(), id, &opening);
+        let own = self.id;
         Box::pin(async move {
             let kind = kinds.0.get(&opening.kind);
             let constructors = constructors_of(kind, id, &opening).map_err(JournalError::Config)?;
@@ -213,6 +218,7 @@ impl Program for Typed {
             if let Some(folders) = factory.folders() {
                 host.keep_space_of(Arc::downgrade(folders));
             }
+            prepare_founder(&host, own, &Self::name(id), &opening, &factory).await?;
             let mut log = LogConfig::with_timing(
                 opening.policy,
                 opening.generation,

@@ -7,9 +7,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::archive::{Archive, Offline};
+use quorate::archive::{Archive, ArchiveError, Offline};
 use quorate::simulation::{Outcome, SimulatedHost, Simulation};
-use quorate::{Cluster, ClusterConfig, LogSpec, Policy};
+use quorate::{Cluster, ClusterConfig, LogSpec, Policy, Position};
 use tokio::time::{sleep, timeout};
 
 use super::SECOND;
@@ -110,10 +110,23 @@ impl Shared {
     async fn save(&self, host: &SimulatedHost, work: Salvage) -> Outcome {
         match work {
             Salvage::Log(name) => {
-                Cluster::backup_stopped(host.dir(), name, List::default, backup_file())?;
+                let dir = host.dir();
+                if let Err(error) = Cluster::backup_stopped(dir, name, List::default, backup_file())
+                {
+                    let index = last_sound(&error.to_string()).ok_or(error)?;
+                    Cluster::backup_damaged(dir, name, index, List::default, backup_file())?;
+                }
             }
             Salvage::All => {
-                let offline = Offline::new(host.dir().join("offline"), machines);
+                let mut offline = Offline::new(host.dir().join("offline"), machines);
+                let failed = match self.archive.save_stopped(&[host.dir()], &offline).await {
+                    Err(ArchiveError::Incomplete { failed, .. }) => failed,
+                    outcome => return Ok(outcome.map(drop)?),
+                };
+                for (name, error) in failed {
+                    let index = last_sound(&error.to_string()).ok_or(error)?;
+                    offline = offline.accept_damage(name, index);
+                }
                 self.archive.save_stopped(&[host.dir()], &offline).await?;
             }
         }
@@ -166,4 +179,10 @@ impl Shared {
         );
         Ok(())
     }
+}
+
+/// Returns the index that the refusal of a damaged copy names. A Paxos copy may have a hole.
+fn last_sound(refusal: &str) -> Option<Position> {
+    let (_, rest) = refusal.split_once("behind index ")?;
+    rest.split_once(':')?.0.parse().ok().map(Position)
 }

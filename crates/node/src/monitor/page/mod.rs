@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::ClusterSite;
 use super::http::{Answer, content};
+use super::panics::hide_in_json;
 use crate::runtime::system::random;
 use crate::runtime::tasks::spawn_blocking;
 
@@ -38,7 +39,7 @@ pub(super) async fn json(site: &dyn ClusterSite) -> Result<Answer, String> {
     // Thousands of logs take milliseconds, for which no event loop should wait.
     let encoded = spawn_blocking(move || {
         let health = &health;
-        serde_json::to_string(&Seen { host, health })
+        serde_json::to_string(&Seen { host, health }).map(|json| hide_in_json(&json))
     });
     let json = encoded.await.map_err(|_| "this host is stopping")?;
     let json = json.expect("all keys are texts") + "\n";

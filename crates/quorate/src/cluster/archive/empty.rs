@@ -57,7 +57,12 @@ impl Cluster {
     ) -> Result<(), ClusterError> {
         let last = self.touch(log).await?.position;
         let timeout = self.0.timeouts.patience;
-        let mut from = Position(1);
+        let present = self.catalog().find(name).map(|(_, log)| log.begins_behind);
+        let mut from = present.unwrap_or_default().next();
+        // Otherwise the name means another log by now.
+        if from > last {
+            from = Position(1);
+        }
         while from <= last {
             let wait = timeout / 2;
             let page = log

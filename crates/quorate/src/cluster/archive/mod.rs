@@ -19,6 +19,7 @@
 //! newest pieces of all logs on a host share a *pack*, so that many logs need few uploads.
 
 mod batch;
+mod directory;
 mod empty;
 mod error;
 mod format;
@@ -36,16 +37,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use object_store::ObjectStore;
-use object_store::local::LocalFileSystem;
 
 pub use self::batch::{LogReport, Progress};
+use self::directory::Directory;
 pub use self::error::ArchiveError;
 use self::format::store::Store;
 pub(super) use self::founding::watch_while_empty;
 pub use self::moment::{Moment, Point, Span};
 pub use self::read::{ArchivedLog, ArchivedState, Offline};
 pub use self::restore::Restore;
-pub(super) use self::upload::{Archiver, health_of};
+pub(super) use self::upload::{Archiver, health_of, on_opening};
 
 type Result<T, E = ArchiveError> = std::result::Result<T, E>;
 type OnProgress = Arc<dyn Fn(&Progress) + Send + Sync>;
@@ -57,8 +58,8 @@ const DAY: Duration = Duration::from_hours(24);
 #[must_use]
 pub struct Archive {
     store: Store,
-    /// Place of the store, if that is a directory.
-    directory: Option<Arc<Path>>,
+    /// The same store, if it is a directory.
+    directory: Option<Directory>,
     interval: Duration,
     window: Duration,
     cluster: Option<u64>,
@@ -81,30 +82,39 @@ impl Archive {
         }
     }
 
-    /// Uses a directory, and syncs each file. All hosts of a cluster have to see the same one. If it
-    /// is missing, it is created for its owner alone.
+    /// Uses a directory, and syncs each file. All hosts of a cluster have to see the same one, as
+    /// the same user: only the owner can read its files.
+    ///
+    /// This call does not touch the directory, and a mount that hangs holds up only the archive. The
+    /// first write creates a missing directory. A host does that only when it founds its cluster,
+    /// because later it would hide a missing mount.
     ///
     /// # Errors
-    /// [`ArchiveError::Io`] if it is missing and cannot be created.
+    /// [`ArchiveError::Io`] if the path is empty, or relative to a working directory that is gone.
     pub fn directory(path: impl AsRef<Path>) -> Result<Self> {
         let path = path.as_ref();
-        let mut builder = std::fs::DirBuilder::new();
-        #[cfg(unix)]
-        std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-        builder
-            .recursive(true)
-            .create(path)
-            .map_err(ArchiveError::at(path))?;
-        let store = LocalFileSystem::new_with_prefix(path)?;
-        let mut this = Self::new(Arc::new(
-            store.with_fsync(true).with_automatic_cleanup(true),
-        ));
-        this.directory = Some(
-            std::path::absolute(path)
-                .map_err(ArchiveError::at(path))?
-                .into(),
-        );
+        let root = std::path::absolute(path).map_err(ArchiveError::at(path))?;
+        let directory = Directory::new(root);
+        let mut this = Self::new(Arc::new(directory.clone()));
+        this.directory = Some(directory);
         Ok(this)
+    }
+
+    /// Returns the archive as a host uses it for its uploads.
+    fn for_host(mut self) -> Self {
+        if let Some(directory) = &mut self.directory {
+            *directory = directory.for_host();
+            self.store = Store(Arc::new(directory.clone()));
+        }
+        self
+    }
+
+    /// Returns `true` if both are known to be in the same store.
+    fn shares_store_with(&self, other: &Self) -> bool {
+        match (&self.directory, &other.directory) {
+            (Some(own), Some(other)) => own.root == other.root,
+            _ => Arc::ptr_eq(&self.store.0, &other.store.0),
+        }
     }
 
     /// Sets the longest time for which a write waits for its upload, from 10 ms to a day.

@@ -29,8 +29,8 @@ pub enum Moment {
     Index(Position),
     /// The state after all commands up to this log time.
     Time(Timestamp),
-    /// The state at this index, of the log that had the name at this time. A log that was dropped
-    /// and created again uses the same indexes twice.
+    /// The state at this index, of the log that had the name at this time. Under release 0.1.5,
+    /// a log that was dropped and created again has used the same indexes twice.
     Point(Point),
 }
 

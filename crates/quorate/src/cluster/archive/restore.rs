@@ -10,8 +10,9 @@ use quorate_placement::{HostState, LogId, LogSpec, Order};
 use tokio::time::{Instant, sleep};
 
 use super::batch::{Batch, Job};
-use super::format::inventory::Description;
+use super::format::inventory::{Description, Inventory};
 use super::format::pack::Packs;
+use super::moment::wall_time;
 use super::read::Source;
 use super::read::history::Histories;
 use super::waiting::LIST_EVERY;
@@ -23,6 +24,8 @@ use crate::{Cluster, ClusterError};
 /// Number of the logs that are restored together. A host takes only eight new copies at once, but
 /// each log spends most of its time in other phases, which wait for the store or the catalog.
 const AT_ONCE: Knob = Knob::new("logs that are restored together", 32, 1);
+/// Number of the names in one entry of the catalog.
+const NAMES_AT_ONCE: usize = 64;
 /// Time without a further archived log after which a restore of all logs waits no longer.
 const ARCHIVED_WITHIN: Duration = Duration::from_secs(10);
 const NOT_ARCHIVED: &str = "the new log is not archived yet";
@@ -36,6 +39,8 @@ pub struct Restore {
     moment: Moment,
     spec: Option<LogSpec>,
     replaces: Replaces,
+    /// The only log that it may replace.
+    former: Option<LogId>,
     /// `true` if the whole cluster is restored.
     is_of_all: bool,
 }
@@ -59,6 +64,7 @@ impl Restore {
             moment: Moment::Latest,
             spec: None,
             replaces: Replaces::Nothing,
+            former: None,
             is_of_all: false,
         }
     }
@@ -89,7 +95,14 @@ impl Restore {
         self
     }
 
-    /// Does the same, also if the log is [named](Self::named) like another one.
+    /// Does the same, and is refused unless the name means the log with this
+    /// [id](crate::LogHealth::id). A call that is repeated then discards no further writes.
+    pub const fn replacing_only(mut self, id: LogId) -> Self {
+        self.former = Some(id);
+        self.replacing()
+    }
+
+    /// Does what [`Self::replacing`] does, also if the log is [named](Self::named) like another one.
     pub const fn replacing_another_log(mut self) -> Self {
         self.replaces = Replaces::Any;
         self
@@ -164,13 +177,20 @@ impl Cluster {
             && sources.iter().all(|source| {
                 source.cluster == own && !source.inventory.is_saved && !source.has_conflict
             });
+        let mut present = None;
+        if is_own {
+            present = Some(self.look_up_in_catalog(name, self.deadline()).await?);
+        }
+        let catalog = present.as_ref().map(|(catalog, _)| catalog);
         let list = |sources| async move {
-            Source::only(sources, Some(own))?
-                .histories(archive, name)
-                .await
+            let mut source = Source::only(sources, Some(own))?;
+            if let Some(catalog) = catalog {
+                source.inventory.add_later_logs(catalog, wall_time());
+            }
+            source.histories(archive, name).await
         };
         let histories = list(sources).await;
-        if is_own && self.look_up(name, self.deadline()).await?.is_none() {
+        if matches!(present, Some((_, None))) {
             let mut histories = histories?;
             histories.end();
             return Ok(histories);
@@ -250,12 +270,12 @@ impl Cluster {
                 built.state.with_origin(built.id).into(),
             ),
             former_policies: built.description.policies,
-            former: None,
+            former: restore.former.filter(|_| may_replace),
             used: Some(used),
             only_if_empty: restore.replaces == Replaces::Empty,
         };
         if may_replace {
-            if !order.only_if_empty && !self.archive_before_drop(&report.name).await {
+            if !order.only_if_empty && !self.try_to_archive(&report.name).await {
                 report = report.with("the archive may lack the last writes of the former log");
             }
             self.replace_log(order).await?;
@@ -391,6 +411,7 @@ impl Cluster {
         for (kind, version) in &source.inventory.in_force {
             self.put_in_force(kind, *version).await?;
         }
+        self.note_dropped_names(&source.inventory).await?;
         let packs = source.packs(archive, None).await?;
         let batch = Batch::new(archive);
         let mut jobs: Vec<Job<'_>> = Vec::new();
@@ -405,6 +426,25 @@ impl Cluster {
             self.until_all_are_archived(done).await;
         }
         outcome
+    }
+
+    /// Lets later logs begin above the indexes of the logs that the archived cluster had dropped.
+    async fn note_dropped_names(&self, inventory: &Inventory) -> Result<()> {
+        if !self.catalog().is_fourth {
+            return Ok(());
+        }
+        let living = inventory.living();
+        let mut orders = Vec::new();
+        for listed in inventory.logs.values() {
+            let name = &listed.description.name;
+            if !living.contains_key(name.as_str()) {
+                orders.push(Order::UseIndexes(name.clone(), listed.archived.position));
+            }
+        }
+        for orders in orders.chunks(NAMES_AT_ONCE) {
+            self.order(orders.to_vec()).await?;
+        }
+        Ok(())
     }
 
     async fn restore_one(

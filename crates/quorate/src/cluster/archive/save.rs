@@ -21,7 +21,7 @@ use super::format::inventory::{ClusterFolder, Description, Key};
 use super::format::name::Series;
 use super::{Archive, ArchiveError, LogReport, Offline, Point, Result};
 use crate::Cluster;
-use crate::cluster::backup::read_copy;
+use crate::cluster::backup::{check_sound, read_copy};
 use crate::cluster::factory::Factory;
 use crate::cluster::machine::{AnyMachine, Chunks};
 
@@ -52,12 +52,8 @@ impl Cluster {
     /// Safe to cancel and to repeat. Each log has its new state in the archive, or the former.
     pub async fn backup_all(&self, archive: &Archive, level: ReadLevel) -> Result<Vec<LogReport>> {
         boxed(async {
-            let own = self
-                .0
-                .archiver
-                .as_ref()
-                .map(|archiver| &archiver.archive.store.0);
-            if own.is_some_and(|own| Arc::ptr_eq(own, &archive.store.0)) {
+            let own = self.0.archiver.as_ref();
+            if own.is_some_and(|own| own.archive.shares_store_with(archive)) {
                 return Err(ArchiveError::Refused(IN_USE.to_owned()));
             }
             let cluster = self.cluster_id().await?;
@@ -77,7 +73,8 @@ impl Archive {
     /// [`Cluster::backup_all`] does. It needs no quorum, and changes nothing in them.
     ///
     /// A state lacks the writes that only lost copies had, and may have some that were never
-    /// acknowledged. Read the [notes](LogReport::notes): they name damage.
+    /// acknowledged. A log fails if its best copy is [damaged](Offline::accept_damage). The
+    /// [notes](LogReport::notes) name damage in the others.
     ///
     /// # Errors
     /// [`ArchiveError::Refused`] if a directory is missing or in use, or they are not of one
@@ -193,8 +190,11 @@ impl Saving<'_> {
         let name = &self.log.name;
         let factory = offline.factory(&self.log.kind, name)?;
         let id = self.key.log;
+        let last_sound = offline.last_sound(name);
         let read = spawn_blocking(move || {
             let (copy, notes) = hosts.best_copy(id, &factory)?;
+            check_sound(&copy, last_sound, "`Offline::accept_damage`")
+                .map_err(ArchiveError::Refused)?;
             let head = Head {
                 form: Form::Replica(copy.last.1),
                 digest: Digest::of(copy.state.machine()),

@@ -17,9 +17,9 @@ use super::{Archive, ArchiveError};
 use crate::cluster::view::RETRY_AFTER;
 use crate::{Cluster, ClusterError};
 
-/// Longest time for which a drop waits for the archive.
+/// Longest time for which the end of a log waits for the archive, if it can do without.
 const DROP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest time for which it then waits for the mark of the end.
+/// Longest time for which it then waits for the mark of the end, and a new log for its first base.
 const END_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time between two looks for a new object.
 pub(super) const LIST_EVERY: Duration = Duration::from_secs(1);
@@ -186,30 +186,103 @@ impl Cluster {
         let _ = timeout(END_TIMEOUT, marked).await;
     }
 
-    /// Lets the archive catch up with a log that is about to be dropped. Returns `false` if that
-    /// fails.
-    pub(in crate::cluster) async fn archive_before_drop(&self, name: &str) -> bool {
+    /// Lets the archive catch up with a log that is about to be dropped. If that fails, the drop is
+    /// refused, or with `may_be_unarchived` the result is `false`.
+    pub(in crate::cluster) async fn check_is_archived(
+        &self,
+        name: &str,
+        may_be_unarchived: bool,
+    ) -> Result<bool, ClusterError> {
+        let archiver = self.0.archiver.as_ref();
+        let Some(archiver) = archiver.filter(|_| !may_be_unarchived) else {
+            return Ok(self.try_to_archive(name).await);
+        };
+        let archived = self.archive_last_writes(name, archiver.archive.patience());
+        archived.await.map(|()| true).map_err(|why| {
+            ClusterError::Refused(format!(
+                "the archive may lack the last writes of {name:?}, so nothing could bring them \
+                 back: {why}. Try again later, or give them up with `DropOptions::unarchived`"
+            ))
+        })
+    }
+
+    /// Gives the archive a moment to catch up with a log that is about to end. Returns `false` if it
+    /// does not.
+    pub(in crate::cluster) async fn try_to_archive(&self, name: &str) -> bool {
         if self.0.archiver.is_none() {
             return true;
         }
-        let archived = boxed(async {
-            let (id, log) = self.find(name).await?;
-            // There is nothing to archive of a log that has never served, or is in memory.
-            if Key::of(id, &log).is_some() && !log.is_in_memory() {
-                self.until_archived(name).await?;
-            }
-            Ok(())
-        });
-        let is_done = matches!(
-            timeout(DROP_TIMEOUT, archived).await,
-            Ok(Ok(()) | Err(ClusterError::NotFound(_)))
-        );
-        if !is_done {
+        let archived = self.archive_last_writes(name, DROP_TIMEOUT).await;
+        if let Err(why) = &archived {
             tracing::warn!(
                 log = name,
+                why,
                 "a log ends whose last writes may not be archived"
             );
         }
-        is_done
+        archived.is_ok()
+    }
+
+    async fn archive_last_writes(&self, name: &str, time: Duration) -> Result<(), String> {
+        let archived = boxed(async {
+            let (id, log) = self.find(name).await?;
+            // There is nothing to archive of a log that has never served, or is in memory.
+            if Key::of(id, &log).is_none() || log.is_in_memory() {
+                return Ok(());
+            }
+            loop {
+                match self.until_archived(name).await {
+                    Ok(_) => return Ok(()),
+                    // It takes no entry, as on full disks or behind a command that stops it.
+                    Err(ClusterError::Log(_)) if self.is_reported_archived(id).await? => {
+                        return Ok(());
+                    }
+                    Err(error) if error.is_retryable() => sleep(LIST_EVERY).await,
+                    Err(error) => return Err(error),
+                }
+            }
+        });
+        match timeout(time, archived).await {
+            Ok(Ok(()) | Err(ClusterError::NotFound(_))) => Ok(()),
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_) => Err("the store or the log does not answer, as the health shows".to_owned()),
+        }
+    }
+
+    /// Returns `true` if the leader of a log has last said that it has uploaded all it has committed.
+    async fn is_reported_archived(&self, id: LogId) -> Result<bool, ClusterError> {
+        self.ask(move |driver| {
+            let keeper = driver.keeper();
+            let archived = keeper.archived(id).unwrap_or_default().position;
+            archived > Position::ZERO && archived >= keeper.highest_index(id)
+        })
+        .await
+    }
+
+    /// Waits a moment for the first base of a new log that does not begin at the first index. The
+    /// writes before that base could not be undone one by one.
+    pub(in crate::cluster) async fn until_first_base(&self, name: &str, id: LogId) {
+        let position = self.catalog().logs.get(&id).map(|log| log.begins_behind);
+        if let Some(position) = position.filter(|position| *position > Position::ZERO) {
+            let archived = boxed(self.until_archive_has(name, id, position));
+            // A store that is down holds up no new log.
+            let _ = timeout(END_TIMEOUT, archived).await;
+        }
+    }
+
+    /// Uploads a base of a log, without which the objects of an idle one would never expire.
+    pub(in crate::cluster) async fn let_archived_past_expire(
+        &self,
+        name: &str,
+    ) -> Result<(), ClusterError> {
+        if self.0.archiver.is_none() {
+            return Ok(());
+        }
+        boxed(self.renew_archive(name)).await.map_err(|error| {
+            ClusterError::TimedOut(format!(
+                "the hosts have erased the past of {name:?}, but the archive keeps it until this \
+                 call is repeated: {error}"
+            ))
+        })
     }
 }

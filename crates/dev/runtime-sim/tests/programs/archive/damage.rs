@@ -265,3 +265,62 @@ fn writes_after_an_emptied_store_or_a_renewed_archive_can_be_restored() {
         });
     });
 }
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_lost_answer_of_a_store_with_a_retention_lock_stops_no_upload() {
+    simulate([0], |world| {
+        let store = start(world, 1, "raft");
+        store.faults().is_locked = true;
+        store.faults().refuses_deletes = true;
+        world.on(1, async move |cluster| {
+            for (id, part) in (1..).zip(["_piece", "logs-", "_base", "/log"]) {
+                store.faults().lost_answer = Some(part);
+                let name = &id.to_string();
+                create(&cluster, name, "raft").await?;
+                write(&cluster, name, [id]).await?;
+                cluster.renew_archive(name).await?;
+                sleep(10 * SECOND).await;
+                assert_eq!(store.faults().lost_answer, None);
+                let archived = ids_at(&archive_in(&store), name, Moment::Latest).await?;
+                assert_eq!(archived, [id]);
+            }
+            let health = cluster.health().await;
+            assert!(health.is_ok(), "{health}");
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn an_expired_piece_that_comes_back_fails_no_verification() {
+    simulate([0], |world| {
+        let store = FaultyStore::new(0);
+        start_with(world, 1, archive_in(&store).keep(10 * SECOND));
+        world.on(1, async move |cluster| {
+            create(&cluster, "a", "raft").await?;
+            write(&cluster, "a", [0]).await?;
+            cluster.until_archived("a").await?;
+            let early = store.inner.fork();
+            for id in 1..=40 {
+                write(&cluster, "a", [id]).await?;
+                sleep(SECOND).await;
+            }
+            for path in objects(&early, "_piece").await {
+                assert!(store.inner.head(&path).await.is_err(), "{path}");
+                let bytes = early.get(&path).await?.bytes().await?;
+                store.inner.put(&path, bytes.into()).await?;
+            }
+            // This reader takes the default for the time that the cluster keeps.
+            let copy = Archive::new(Arc::new(store.inner.fork()));
+            Ok(copy.verify(&offline()).await?)
+        });
+    });
+}

@@ -15,8 +15,8 @@ use quorate_runtime_sim::store::FaultyStore;
 use tokio::time::sleep;
 
 use super::{
-    SECOND, archive_in, assert_fails, create, ids, ids_at, machines, objects, offline, start,
-    start_with, time_of_day, until_health_says, write,
+    SECOND, archive_in, assert_fails, create, drop_unarchived, ids, ids_at, machines, objects,
+    offline, start, start_with, time_of_day, until_health_says, write,
 };
 use crate::Result;
 
@@ -264,7 +264,7 @@ fn failed_replacement_does_not_mark_the_end_of_a_log() {
             assert!(replaced.await.is_err());
             store.faults().down_until = elapsed() + 10 * SECOND;
             write(&cluster, "a", [1]).await?;
-            Ok(cluster.drop("a").await?)
+            drop_unarchived(&cluster, "a").await
         });
         world.crash(1);
         world.wait(5 * SECOND);
@@ -302,7 +302,7 @@ fn leader_that_was_paused_during_a_drop_does_not_mark_the_end_of_the_log() {
             store.faults().down_until = Duration::MAX;
             world.on(1, async |cluster| {
                 write(&cluster, "a", [2]).await?;
-                Ok(cluster.drop("a").await?)
+                drop_unarchived(&cluster, "a").await
             });
             // The last write is now only in the memory of the successor.
             world.wait(3 * SECOND);

@@ -2,6 +2,8 @@
 
 mod builds;
 mod damage;
+mod drops;
+mod erasures;
 mod founding;
 mod mistakes;
 mod packs;
@@ -18,7 +20,7 @@ use object_store::ObjectStore;
 use object_store::path::Path;
 use quorate::archive::{Archive, ArchiveError, Moment, Offline};
 use quorate::simulation::{SimulatedHost, Simulation, elapsed};
-use quorate::{Cluster, ClusterConfig, LogSpec, Position, ReadLevel, Timestamp};
+use quorate::{Cluster, ClusterConfig, DropOptions, LogSpec, Position, ReadLevel, Timestamp};
 use quorate_node::runtime::simulated::{root, wall_time};
 use quorate_runtime_sim::list::List;
 use quorate_runtime_sim::store::FaultyStore;
@@ -69,6 +71,11 @@ async fn create(cluster: &Cluster, name: &str, policy: &str) -> Result {
         .create::<List>(name, LogSpec::new(policy.parse()?))
         .await?;
     Ok(())
+}
+
+async fn drop_unarchived(cluster: &Cluster, name: &str) -> Result {
+    let options = DropOptions::default().unarchived();
+    Ok(cluster.drop_with(name, options).await?)
 }
 
 /// Appends ids to a log, and returns the index of the last.

@@ -12,8 +12,8 @@ use tokio::task::spawn_local;
 use tokio::time::sleep;
 
 use super::{
-    SECOND, archive_in, assert_fails, create, ids, ids_at, lose_all, machines, start, time_of_day,
-    write,
+    SECOND, archive_in, assert_fails, create, drop_unarchived, ids, ids_at, lose_all, machines,
+    start, time_of_day, write,
 };
 use crate::Result;
 use crate::process::TICK;
@@ -165,7 +165,7 @@ fn new_cluster_gets_all_archived_logs_with_their_goals() {
     not(tokio_unstable),
     ignore = "long: `cargo xtask ci` runs it optimised"
 )]
-fn index_of_two_archived_logs_with_one_name_needs_its_time() {
+fn moment_finds_its_log_among_two_with_one_name() {
     simulate(0..1, |world| {
         let archive = archive_in(&start(world, 1, "raft"));
         world.on(1, async move |cluster| {
@@ -175,10 +175,8 @@ fn index_of_two_archived_logs_with_one_name_needs_its_time() {
             write(&cluster, "a", 4..=9).await?;
             cluster.until_archived("a").await?;
             let all = archive.commands("a", "0".parse()?, Moment::Latest).await?;
-            assert_fails(
-                ids_at(&archive, "a", Moment::Index(all[1].position)).await,
-                "several logs",
-            );
+            let index = Moment::Index(all[1].position);
+            assert_eq!(ids_at(&archive, "a", index).await?, [1, 2]);
             assert_eq!(
                 ids_at(&archive, "a", Moment::before(&all[2])).await?,
                 [1, 2]
@@ -201,7 +199,7 @@ fn log_that_was_dropped_while_its_archive_was_behind_has_no_latest_state() {
             cluster.until_archived("a").await?;
             store.faults().down_until = elapsed() + 7 * SECOND;
             write(&cluster, "a", [1]).await?;
-            Ok(cluster.drop("a").await?)
+            drop_unarchived(&cluster, "a").await
         });
         world.crash(1);
         world.wait(3 * SECOND);

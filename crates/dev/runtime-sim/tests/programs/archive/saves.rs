@@ -149,7 +149,8 @@ fn a_rescue_prefers_a_whole_copy_to_one_with_later_entries_behind_a_hole() {
         let (hosts, dirs) = start_three("paxos").await;
         let leader = &hosts[0];
         let log = leader.log::<List>("a").await.unwrap();
-        log.execute(&(2, String::new())).await.unwrap();
+        let last_sound = log.execute(&(2, String::new())).await.unwrap().position;
+        sleep(SECOND / 20).await;
         cut(leader, &hosts[2]);
         log.execute(&(3, String::new())).await.unwrap();
         sleep(SECOND / 20).await;
@@ -174,5 +175,18 @@ fn a_rescue_prefers_a_whole_copy_to_one_with_later_entries_behind_a_hole() {
             let notes = reports[0].notes.concat();
             assert!(notes.contains("is missing"), "no copy has a hole: {notes}");
         }
+
+        // That copy alone lacks an acknowledged write.
+        let (archive, file) = (archive_in(&FaultyStore::new(0)), dirs[0].join("backup"));
+        let refused = archive.save_stopped(&[&dirs[2]], &offline()).await;
+        let refusal = format!("may lack writes behind index {last_sound}");
+        assert!(refused.unwrap_err().to_string().contains(&refusal));
+        let refused = Cluster::backup_stopped(&dirs[2], "a", List::default, &file);
+        assert!(refused.err().unwrap().to_string().contains(&refusal));
+        let back_up = |index| Cluster::backup_damaged(&dirs[2], "a", index, List::default, &file);
+        assert!(back_up(last_sound.prev()).is_err() && back_up(last_sound).is_ok());
+        let accepting = offline().accept_damage("a", last_sound);
+        archive.save_stopped(&[&dirs[2]], &accepting).await.unwrap();
+        assert_eq!(ids_at(&archive, "a", Moment::Latest).await.unwrap(), [1, 2]);
     });
 }

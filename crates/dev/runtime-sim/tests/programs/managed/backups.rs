@@ -197,6 +197,8 @@ fn restore_replaces_a_log_while_a_program_creates_it_and_after_it_has_lost_its_q
         )
         .await;
         hosts.kill_host(3).await;
+        // Otherwise it might only be cut off, and go on taking writes.
+        hosts[1].drain(NodeId(3)).await.unwrap();
         let rescue = Box::pin(hosts[1].restore_replacing::<Sum>("b", spec("paxos"), &file));
         tokio::time::timeout(PATIENCE, rescue)
             .await

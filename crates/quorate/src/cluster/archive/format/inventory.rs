@@ -4,6 +4,7 @@
 //! the leader of the catalog uploads an inventory, which is a few seconds behind them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use bytes::Bytes;
 use object_store::path::Path;
@@ -161,6 +162,10 @@ pub(crate) struct Inventory {
     /// fields, where release 0.1.4 ignores them.
     #[serde(skip)]
     pub(crate) in_force: BTreeMap<String, u16>,
+    /// Time for which the cluster keeps each moment. It is stored behind the versions, where release
+    /// 0.1.5 ignores it.
+    #[serde(skip)]
+    pub(crate) keep: Option<Duration>,
     /// `true` once the hosts may write packs. It is stored as the version of the object.
     #[serde(skip)]
     pub(crate) has_packs: bool,
@@ -171,17 +176,25 @@ impl Inventory {
         let (version, body) = store.get_with_version(path).await?;
         let decoded = postcard::take_from_bytes::<Self>(&body).ok();
         let decoded = decoded.filter(|_| matches!(version, FIRST | WITH_PACKS));
-        let (mut this, rest) = decoded.ok_or_else(|| unreadable(path))?;
+        let (mut this, mut rest) = decoded.ok_or_else(|| unreadable(path))?;
         this.has_packs = version == WITH_PACKS;
         if !rest.is_empty() {
-            this.in_force = postcard::from_bytes(rest).map_err(|_| unreadable(path))?;
+            (this.in_force, rest) =
+                postcard::take_from_bytes(rest).map_err(|_| unreadable(path))?;
+        }
+        if !rest.is_empty() {
+            this.keep = Some(postcard::from_bytes(rest).map_err(|_| unreadable(path))?);
         }
         Ok(this)
     }
 
     fn encode(&self) -> Vec<Bytes> {
-        let in_force = (!self.in_force.is_empty()).then(|| encode(&self.in_force).into());
-        [encode(self).into()].into_iter().chain(in_force).collect()
+        let mut parts = vec![encode(self).into()];
+        if !self.in_force.is_empty() || self.keep.is_some() {
+            parts.push(encode(&self.in_force).into());
+        }
+        parts.extend(self.keep.map(|keep| encode(&keep).into()));
+        parts
     }
 
     /// Returns `false` if the catalog cannot have come from the one that this lists. After its disks
@@ -205,6 +218,7 @@ impl Inventory {
                     .to_owned(),
             ));
         }
+        self.add_later_logs(catalog, now);
         self.version = Version {
             serial: catalog.serial,
             time: now.max(self.version.time),
@@ -230,6 +244,25 @@ impl Inventory {
             listed.ended = None;
         }
         Ok(())
+    }
+
+    /// Adds the logs of a later catalog that it cannot know, also those that were dropped while the
+    /// store was down. Otherwise a restore would take an earlier log with that name for the last.
+    pub(crate) fn add_later_logs(&mut self, catalog: &Catalog, now: Timestamp) {
+        let living = catalog.all_logs().map(|(id, log)| (id, log, None));
+        let dropped = catalog.unarchived_logs().iter();
+        let dropped = dropped.map(|(id, log)| (*id, log, Some(now)));
+        for (id, log, ended) in living.chain(dropped) {
+            // The others may have expired.
+            let is_later = id > self.last_log || self.unborn.contains(&id);
+            if let Some(key) = Key::of(id, log).filter(|_| is_later) {
+                self.logs.entry(key).or_insert_with(|| Listed {
+                    description: Description::of(log),
+                    ended,
+                    ..Listed::default()
+                });
+            }
+        }
     }
 
     /// Returns the latest log with each name, unless that has ended.

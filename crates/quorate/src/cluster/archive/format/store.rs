@@ -42,9 +42,19 @@ impl Store {
     ) -> Result<()> {
         body.insert(0, [MAGIC, &[version]].concat().into());
         body.push(Bytes::copy_from_slice(&checksum(path, &body)));
-        in_time(self.0.put(path, body.into_iter().collect()))
-            .await
-            .map(drop)
+        let written = in_time(self.0.put(path, body.into_iter().collect())).await;
+        // A retention lock refuses to replace an object. A name always has the same meaning, so an
+        // earlier attempt has done the work then.
+        if let Err(ArchiveError::Store(
+            Error::PermissionDenied { .. }
+            | Error::AlreadyExists { .. }
+            | Error::Precondition { .. },
+        )) = written
+            && self.get_with_version(path).await.is_ok()
+        {
+            return Ok(());
+        }
+        written.map(drop)
     }
 
     pub(crate) async fn has(&self, path: &Path) -> Result<bool> {

@@ -130,6 +130,13 @@ async fn inventory_has_these_bytes_and_later_logs_complete_it() {
     let (_, rest) = store.decode::<Inventory>(&path).await.unwrap();
     assert_eq!(rest, b"\x01\x01k\x02"[..]);
     assert_eq!(folder.read().await.unwrap().in_force, inventory.in_force);
+
+    inventory.keep = Some(std::time::Duration::from_secs(60));
+    folder.write(&mut inventory).await.unwrap();
+    let path = Path::from("cluster-7/logs-4-11");
+    let (_, rest) = store.decode::<Inventory>(&path).await.unwrap();
+    assert_eq!(rest, b"\x01\x01k\x02\x3c\0"[..]);
+    assert_eq!(folder.read().await.unwrap().keep, inventory.keep);
 }
 
 #[tokio::test]

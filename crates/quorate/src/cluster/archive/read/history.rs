@@ -52,9 +52,11 @@ impl History {
         let mut chain = Chain::of(&objects);
         let found = chain.last().unwrap_or_default();
         let incomplete = chain.remove_incomplete(&objects);
-        let ends = objects
-            .iter()
-            .filter(|object| object.content == Content::End);
+        // A primary that has missed a promotion does not know the end.
+        let last_epoch = objects.iter().map(|object| object.series.id.epoch).max();
+        let ends = objects.iter().filter(|object| {
+            object.content == Content::End && Some(object.series.id.epoch) == last_epoch
+        });
         let end = ends.map(|object| object.last).max();
         let known = listed.archived.max(end.unwrap_or_default());
         // A log that has lost entries in a promotion is shorter at a later time.
@@ -249,6 +251,11 @@ impl Histories {
         }
     }
 
+    /// Returns `true` if another log has got the name since this moment.
+    pub(super) fn is_of_former_log(&self, moment: Moment) -> Result<bool> {
+        Ok(self.at(moment)? < self.0.len() - 1)
+    }
+
     /// Returns the [id](Built::id) of the latest state.
     pub(crate) fn id_of_last(&self) -> u64 {
         self.0[self.0.len() - 1].id_of(self.last())
@@ -334,4 +341,23 @@ fn lacks(moment: Moment) -> String {
         Moment::Index(index) => format!("the archive does not have index {index}"),
         _ => format!("the archive does not have the state at {moment}"),
     }
+}
+
+/// Release 0.1.5 has begun each log with a name at the first index.
+#[test]
+fn an_index_that_two_logs_with_one_name_have_had_needs_its_time() {
+    let history = |last| History {
+        folder: Path::default(),
+        listed: Listed::default(),
+        chain: Chain(Vec::new()),
+        incomplete: Vec::new(),
+        packed: Vec::new(),
+        last: Point {
+            position: Position(last),
+            time: Timestamp::ZERO,
+        },
+        has_end: true,
+    };
+    let found = Histories(vec![history(3), history(9)]).at(Moment::Index(Position(2)));
+    assert!(found.is_err_and(|error| error.to_string().contains("several logs")));
 }

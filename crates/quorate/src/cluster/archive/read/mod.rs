@@ -86,6 +86,18 @@ impl Archive {
         Ok(boxed(self.histories(name)).await?.spans())
     }
 
+    /// Returns `true` if a moment belongs to a former log with this name: one that was dropped or
+    /// replaced before the last log got the name. It may have been another tenant's.
+    ///
+    /// # Errors
+    /// As [`Self::spans`], or [`ArchiveError::Unavailable`] if the moment fits no log, or several.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
+    pub async fn is_of_former_log(&self, name: &str, moment: Moment) -> Result<bool> {
+        boxed(self.histories(name)).await?.is_of_former_log(moment)
+    }
+
     /// Writes the state of a log at a moment to a [backup](crate::Cluster::backup), for example to
     /// edit it. [`Self::state`] needs no file.
     ///

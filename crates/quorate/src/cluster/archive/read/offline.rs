@@ -20,6 +20,8 @@ pub struct Offline {
     pub(in crate::cluster) dir: PathBuf,
     /// Commands to leave out, by the names of their logs.
     left_out: BTreeMap<String, LeftOut>,
+    /// Log indexes behind which copies may be damaged, by the names of their logs.
+    last_sound: BTreeMap<String, Position>,
 }
 
 impl Offline {
@@ -39,6 +41,7 @@ impl Offline {
             kinds,
             dir,
             left_out: BTreeMap::new(),
+            last_sound: BTreeMap::new(),
         }
     }
 
@@ -53,6 +56,18 @@ impl Offline {
             .or_default()
             .insert(position, None);
         self
+    }
+
+    /// Lets [`Archive::save_stopped`](crate::archive::Archive::save_stopped) save a log whose best
+    /// copy is damaged behind this index, which its error names. **That gives the later writes up.**
+    #[must_use]
+    pub fn accept_damage(mut self, log: impl Into<String>, last_sound: Position) -> Self {
+        self.last_sound.insert(log.into(), last_sound);
+        self
+    }
+
+    pub(in crate::cluster) fn last_sound(&self, log: &str) -> Position {
+        self.last_sound.get(log).copied().unwrap_or_default()
     }
 
     pub(in crate::cluster) fn kind(&self, name: &str) -> Result<&Kind> {

@@ -1,5 +1,7 @@
 //! The check of an archive.
 
+use std::time::Duration;
+
 use object_store::path::Path;
 use quorate_node::runtime::tasks::{boxed, spawn_blocking};
 use tokio::time::{Instant, sleep};
@@ -46,10 +48,12 @@ impl Archive {
             for (key, listed) in &source.inventory.logs {
                 let folder = key.folder(source.cluster);
                 let (packed, batch) = (packs.of(*key), &batch);
+                // The caller may not know how long the cluster keeps its moments.
+                let keep = source.inventory.keep.unwrap_or(self.window);
                 let verified = async move {
                     self.await_first_upload(&folder, listed, uploaded_by)
                         .await?;
-                    verify(folder, listed, packed, offline, batch).await
+                    verify(folder, listed, packed, keep, offline, batch).await
                 };
                 jobs.push((&listed.description.name, boxed(verified)));
             }
@@ -85,6 +89,7 @@ async fn verify(
     folder: Path,
     listed: &Listed,
     packed: &[Packed],
+    keep: Duration,
     offline: &Offline,
     batch: &Batch<'_>,
 ) -> Result<LogReport> {
@@ -114,7 +119,8 @@ async fn verify(
             Ok(state) => spawn_blocking(move || drop(state)).await?,
             Err(Failure::Damaged(object, why)) => {
                 if !history.on_unreadable(batch.archive, *object).await? {
-                    return Box::pin(verify(folder, listed, &history.packed, offline, batch)).await;
+                    let again = verify(folder, listed, &history.packed, keep, offline, batch);
+                    return Box::pin(again).await;
                 }
                 faults.push((object.start(), why));
             }
@@ -127,9 +133,7 @@ async fn verify(
         let first = later.chain.0.iter().chain(&later.incomplete);
         let first = first.map(Object::start).min().unwrap_or_default();
         // Some expired objects may also have outlived their deletion.
-        let needed = later
-            .chain
-            .base_at(before(wall_time(), batch.archive.window));
+        let needed = later.chain.base_at(before(wall_time(), keep));
         let oldest = first.max(needed.map_or_default(|base| base.last));
         faults.retain(|(at, _)| at.position >= oldest.position);
         // The deletion of a whole log begins with its description.

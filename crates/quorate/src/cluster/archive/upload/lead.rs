@@ -122,11 +122,22 @@ pub(super) enum Chore {
     Packs,
 }
 
+/// Returns both ends of an error. The status and the code of an HTTP answer lie in between, and
+/// tell the cause, so they stay.
 fn shortened(error: &ArchiveError) -> String {
-    let text = error.to_string();
-    let mut chars: Vec<_> = text.chars().filter(|char| !char.is_control()).collect();
+    let mut text = error.to_string();
+    text.retain(|char| !char.is_control());
+    let mut chars: Vec<_> = text.chars().collect();
     if chars.len() > 2 * FAILURE_CHARS {
-        chars.splice(FAILURE_CHARS..chars.len() - FAILURE_CHARS, ['…']);
+        let between = |start, end| Some(text.split_once(start)?.1.split_once(end)?.0);
+        let causes = [between("status code: ", ":"), between("<Code>", "</Code>")];
+        let mut middle = vec!['…'];
+        for cause in causes.into_iter().flatten() {
+            middle.push(' ');
+            middle.extend(cause.chars().take(FAILURE_CHARS));
+            middle.extend([' ', '…']);
+        }
+        chars.splice(FAILURE_CHARS..chars.len() - FAILURE_CHARS, middle);
     }
     chars.into_iter().collect()
 }
@@ -455,4 +466,19 @@ impl Lead {
             store_delay: None,
         }
     }
+}
+
+#[test]
+fn a_long_error_keeps_the_status_and_the_code_of_the_store() {
+    let filler = "x".repeat(200);
+    let error = ArchiveError::Refused(format!(
+        "Error performing PUT {filler} - Server returned non-2xx status code: 403 Forbidden: \
+         <Error><Code>InvalidAccessKeyId</Code><HostId>{filler}</HostId></Error>"
+    ));
+    let shown = shortened(&error);
+    assert!(
+        shown.contains("… 403 Forbidden … InvalidAccessKeyId …"),
+        "{shown}"
+    );
+    assert!(shown.len() < 250, "{shown}");
 }

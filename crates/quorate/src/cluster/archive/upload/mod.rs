@@ -35,7 +35,7 @@ use quorate_node::embedded::Asker;
 use quorate_node::runtime::knob::Knob;
 use quorate_node::runtime::tasks::spawn;
 use quorate_node::runtime::{BoxFuture, lock};
-use quorate_placement::{ArchiveSettings, Catalog, CopyId, Health, Keeper, LogId};
+use quorate_placement::{ArchiveSettings, Catalog, CopyId, Health, Keeper, LogId, Opening};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
@@ -103,7 +103,7 @@ impl Archiver {
         let memory = ((budget / 16) as usize).min(Semaphore::MAX_PERMITS);
         let memory = Knob::new("memory for uploads", memory, 2 << 10).get();
         Some(Arc::new(Self {
-            archive: config.archive.clone()?,
+            archive: config.archive.clone()?.for_host(),
             id: config.settings.id,
             views: views.clone(),
             driver: OnceLock::new(),
@@ -250,7 +250,11 @@ impl Archiver {
         for (id, lead) in lock(&self.leads).iter() {
             // An older catalog lacks a later log, too.
             let is_known = *id != CopyId::CATALOG && id.log <= catalog.last_log;
-            if is_known && !catalog.logs.contains_key(&id.log) {
+            // This primary may have missed a promotion, and nothing of its successor may be in the
+            // store. So it must not mark the end of the log.
+            let unarchived = catalog.unarchived_logs().get(&id.log);
+            let may_be_deposed = unarchived.is_some_and(|log| !log.policy.keeps_acknowledged());
+            if is_known && !catalog.logs.contains_key(&id.log) && !may_be_deposed {
                 lead.dropped.notify_one();
             }
         }
@@ -279,6 +283,14 @@ impl Archiver {
         }
         self.stop.send_replace(true);
         self.stop.closed().await;
+    }
+}
+
+/// Lets a host that founds its cluster create a missing directory for the archive.
+pub(in crate::cluster) fn on_opening(archiver: Option<&Archiver>, id: CopyId, opening: &Opening) {
+    let directory = archiver.and_then(|archiver| archiver.archive.directory.as_ref());
+    if let Some(directory) = directory.filter(|_| id == CopyId::CATALOG && opening.founds) {
+        directory.on_founding();
     }
 }
 

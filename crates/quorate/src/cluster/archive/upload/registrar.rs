@@ -181,6 +181,8 @@ impl Registrar {
         let all_know = |keeper: &Keeper| keeper.hosts_know_archive_format(WITH_PACKS, true);
         known.inventory.has_packs |= self.has_packs || archiver.ask(all_know).await == Some(true);
         self.has_packs = known.inventory.has_packs;
+        let keep = archiver.ask(Keeper::longest_keep).await.flatten();
+        known.inventory.keep = keep.or(known.inventory.keep).max(Some(archive.window));
         // First, because a full store takes only deletes.
         self.clean_up(&mut known, archiver.oldest_kept(now).await);
         known.write_news().await?;

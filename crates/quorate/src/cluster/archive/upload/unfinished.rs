@@ -9,22 +9,20 @@ use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
 use quorate_core::Timestamp;
-use quorate_node::runtime::tasks::spawn_blocking;
 
 use crate::archive::moment::{before, wall_time};
 use crate::archive::{Archive, ArchiveError, DAY, Result};
 
 /// Deletes the unfinished uploads of a cluster that are older than a day.
 pub(super) async fn delete(archive: &Archive, cluster: &object_store::path::Path) -> Result<()> {
-    let Some(root) = &archive.directory else {
+    let Some(directory) = &archive.directory else {
         return Ok(());
     };
-    let folder = root.join(cluster.as_ref());
+    let folder = directory.root.join(cluster.as_ref());
     let failed = ArchiveError::at(&folder);
     let oldest = before(wall_time(), DAY);
-    spawn_blocking(move || delete_below(&folder, oldest))
-        .await?
-        .map_err(failed)
+    let deleted = directory.run(move |_| Ok(delete_below(&folder, oldest)));
+    deleted.await?.map_err(failed)
 }
 
 fn delete_below(folder: &Path, oldest: Timestamp) -> io::Result<()> {
