@@ -62,6 +62,21 @@ impl Global {
         self.dir.clone().unwrap_or_else(default_dir)
     }
 
+    /// Returns the directory for `run`. The default follows the name of the program's file, so it has
+    /// to exist: a file with another name must not begin an empty host.
+    pub(crate) fn dir_of_host(&self) -> Result<PathBuf> {
+        let dir = self.dir();
+        if self.dir.is_none() && !dir.is_dir() {
+            let why = format!(
+                "there is no directory {}: name that of this host with --dir, or create it for a \
+                 new host",
+                dir.display()
+            );
+            return Err(Failure::new(SETTINGS, why));
+        }
+        Ok(dir)
+    }
+
     pub(crate) fn socket_dir(&self) -> PathBuf {
         self.socket_dir.clone().unwrap_or_else(|| self.dir())
     }
@@ -149,6 +164,12 @@ pub(crate) enum Command {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Order {
+    /// Founds a new cluster, once all seeds run on empty directories. Run it once, on one of them
+    Init {
+        /// Begins without any logs, although the archive has those of a cluster
+        #[arg(long)]
+        new: bool,
+    },
     /// Moves all copies off a host, which stays in the cluster
     Drain {
         host: u64,
@@ -185,7 +206,17 @@ pub(crate) enum Order {
         goals: Goals,
     },
     /// Deletes a log with all its data
-    Drop { log: String },
+    Drop {
+        log: String,
+        /// Refuses unless the name means the log with this id, as `logs --json` shows it
+        #[arg(long, value_name = "ID")]
+        log_id: Option<u32>,
+        /// Goes on although the archive lacks the last writes, which are then lost for good
+        #[arg(long)]
+        unarchived: bool,
+    },
+    /// Erases what a log has deleted from the disks of its hosts, and lets it expire in the archive
+    Erase { log: String },
     /// Changes the protocol, the replication mode or the guarantees of a running log
     Policy {
         log: String,
@@ -390,6 +421,9 @@ pub(crate) struct Restore {
     /// moment, use `show --at`
     #[arg(long = "as", value_name = "NAME")]
     pub(crate) new_name: Option<String>,
+    /// Refuses unless the name means the log with this id, as `logs --json` shows it
+    #[arg(long, value_name = "ID", conflicts_with_all = ["all", "new_name"])]
+    pub(crate) log_id: Option<u32>,
     #[command(flatten)]
     pub(crate) goals: Goals,
 }
@@ -404,6 +438,9 @@ pub(crate) struct Rescue {
     /// Leaves out a command that stops its log
     #[arg(long, value_name = "LOG:INDEX", value_parser = parse_skipped)]
     pub(crate) skip: Vec<(String, u64)>,
+    /// Saves a log whose best copy is damaged behind this index, and gives the later writes up
+    #[arg(long, value_name = "LOG:INDEX", value_parser = parse_skipped)]
+    pub(crate) accept_damage: Vec<(String, u64)>,
 }
 
 fn parse_skipped(text: &str) -> Result<(String, u64), &'static str> {

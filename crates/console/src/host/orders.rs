@@ -10,13 +10,15 @@ use super::session::Session;
 use crate::arguments::{Goals, Order, Wait};
 use crate::failure::{Failure, UNKNOWN};
 use crate::machines::Present;
-use crate::output::{counted, escape, list, size};
+use crate::output::{counted, escape, list};
 use crate::{Result, moments};
 
 /// Number of the commands that `skip` shows.
 const SKIPPED_SHOWN_MAX: usize = 10;
 /// Number of the characters that it shows of each.
 const COMMAND_CHARS_MAX: usize = 1000;
+/// Longest time for which a drain or a removal waits until this host has joined its cluster.
+const JOIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
 
 impl Goals {
     /// Returns a spec with these goals, and otherwise those of `spec`. Another policy comes with
@@ -56,6 +58,7 @@ impl Session {
         let host = Arc::clone(&self.host);
         let cluster = &host.cluster;
         match order {
+            Order::Init { new } => self.init(new).await,
             Order::Drain { host, wait } => self.drain(NodeId(host), wait).await,
             Order::Undrain { host, wait } => self.add(NodeId(host), None, wait).await,
             Order::Add {
@@ -74,7 +77,13 @@ impl Session {
                 self.begin(format!("create log {log:?}"), created).await?;
                 self.done(&format!("log {log:?} serves")).await
             }
-            Order::Drop { log } => self.drop_log(&log).await,
+            Order::Drop { log, .. } if self.awaits_restore(&log) => self.give_up(&log).await,
+            Order::Drop {
+                log,
+                log_id,
+                unarchived,
+            } => self.drop_log(&log, log_id, unarchived).await,
+            Order::Erase { log } => self.erase(&log).await,
             Order::Policy { log, policy, wait } => self.set_policy(&log, policy, wait).await,
             Order::Copies { log, copies, wait } => {
                 self.confirm_goals(&log, None, Some(copies)).await?;
@@ -169,9 +178,22 @@ impl Session {
         self.ordered(wait, Awaited::Removed(host), &goal).await
     }
 
+    /// Returns the health once it lists this host, which may have just started to replace another.
+    async fn health_once_joined(&self) -> Health {
+        let until = tokio::time::Instant::now() + JOIN_TIMEOUT;
+        loop {
+            let health = self.cluster().health().await;
+            if member(&health, self.cluster().id()).is_ok() || until <= tokio::time::Instant::now()
+            {
+                return health;
+            }
+            tokio::time::sleep(JOIN_TIMEOUT / 100).await;
+        }
+    }
+
     /// Asks if too few hosts remain for the present copies.
     async fn confirm_leave(&mut self, host: NodeId) -> Result {
-        let health = self.cluster().health().await;
+        let health = self.health_once_joined().await;
         member(&health, host)?;
         let others = health.hosts.iter().filter(|other| other.id != host);
         let remaining = others
@@ -210,28 +232,6 @@ impl Session {
             return Ok(());
         }
         self.confirm_for(&log, warnings.join("\n")).await
-    }
-
-    async fn drop_log(&mut self, name: &str) -> Result {
-        let log = self.log(name).await?;
-        let writes = match self.last_index(&log).await {
-            Some(index) => format!("all its writes, up to index {index}"),
-            None => "all its writes".to_owned(),
-        };
-        let way_back = match self.cluster().archive().await {
-            Ok(_) => {
-                "`restore` can bring back what is archived, for as long as the archive keeps it"
-            }
-            Err(_) => "This host has no archive that could bring them back",
-        };
-        let warning = format!(
-            "That deletes log {name:?} with {writes} ({}). {way_back}.",
-            size(log.bytes)
-        );
-        self.confirm_for(&log, warning).await?;
-        self.begin(format!("drop log {name:?}"), self.cluster().drop(name))
-            .await?;
-        self.done(&format!("log {name:?} is dropped")).await
     }
 
     async fn set_policy(&mut self, name: &str, policy: Policy, wait: Wait) -> Result {

@@ -26,6 +26,7 @@ impl Wording for Advice {
         let plain = step.plain_words();
         Some(match step {
             Step::SeeHosts(hosts) => format!("take the steps for {hosts}"),
+            Step::Init => format!("{plain} with quorate-kv init"),
             Step::Undrain(host) => format!("order QUORATE DRAIN {host} OFF"),
             Step::Remove(host) => format!("order QUORATE REMOVE {host}"),
             Step::Promote { log, host } => {
@@ -34,11 +35,6 @@ impl Wording for Advice {
                     order_for(*log)
                 )
             }
-            Step::SkipFailing { hosts, .. } => format!(
-                "{plain}. Otherwise correct the state machine so that it applies this \
-                 command, and restart {hosts} with it, never two at once. Keep the directories: no \
-                 data is lost"
-            ),
             Step::SkipHanging { hosts, .. } => format!(
                 "{plain}. Otherwise correct the state machine, and kill \
                  and restart {hosts} with it, never two at once"

@@ -4,9 +4,12 @@
 //! fields and variants never change. `stored.rs` stores the fields that later versions add.
 
 mod copies;
+mod drops;
+mod erasures;
 mod order;
 mod policy;
 mod read_copies;
+mod reserved;
 mod restore;
 mod spec;
 mod stored;
@@ -24,6 +27,8 @@ use quorate_core::{
 };
 use serde::{Deserialize, Serialize};
 
+use self::drops::Drops;
+use self::erasures::Erasures;
 pub use self::order::{Order, Outcome};
 pub use self::policy::Succession;
 pub use self::read_copies::ReadCopies;
@@ -128,8 +133,14 @@ pub struct Catalog {
     /// `true` in version 4. Every host then runs 0.2.0 or later, and none can go back.
     #[doc(hidden)]
     pub is_fourth: bool,
+    /// Names of the archived logs that the cluster was founded for, until each is restored or dropped.
+    pub(crate) reserved: Arc<BTreeSet<String>>,
     /// Versions of the kinds of state machine.
     pub(crate) versions: BTreeMap<String, Versions>,
+    /// What it remembers of the logs that were dropped.
+    pub(crate) drops: Arc<Drops>,
+    /// Logs whose hosts have to erase their past.
+    pub(crate) erasures: Erasures,
 }
 
 /// Addresses and zone of a host, as it reports them.
@@ -265,6 +276,10 @@ pub struct Log {
     /// Policies that its name has had or was to get, the latest last. Empty before version 3.
     #[serde(skip)]
     pub(crate) former_policies: Vec<Policy>,
+    /// Log index behind which it has begun empty. Zero unless an earlier log may have had its name.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub begins_behind: Position,
 }
 
 /// One attempt to move a log, to change its policy, or to fill a new one. A log has at most one
@@ -353,7 +368,10 @@ impl Default for Catalog {
             is_upgraded: false,
             remembers_policies: false,
             is_fourth: false,
+            reserved: Arc::default(),
             versions: BTreeMap::new(),
+            drops: Arc::default(),
+            erasures: Erasures::default(),
         }
     }
 }
@@ -472,6 +490,7 @@ impl TypedStateMachine for Catalog {
 
     const VERSION: u16 = 4;
     const KNOWS_CBOR: bool = false;
+    const IS_HASHED: bool = false;
     // Releases of Quorate keep the bytes of the catalog, but not its names, and no order could
     // end a dispute over it.
     const COMPARED: bool = false;

@@ -156,6 +156,18 @@ pub enum Order {
     RememberPolicies,
     /// Puts version 4 in force. Programs that know only version 3 stop at this order.
     UpgradeToFourth,
+    /// Keeps these names for logs that are restored. It has to come before the first host is added.
+    Reserve(Vec<String>),
+    /// Frees a reserved name.
+    Unreserve(String),
+    /// Notes that a log with this name has reached this log index. Later ones begin above it.
+    UseIndexes(String, Position),
+    /// Drops a log whose archive is behind, and remembers that for the archive.
+    DropUnarchived(LogId),
+    /// Lets the hosts of a log erase all that it has deleted from their disks.
+    Erase(LogId),
+    /// A host has carried out the erasure with this number.
+    Erased(LogId, u32, NodeId),
 }
 
 impl Order {
@@ -173,7 +185,13 @@ impl Order {
             | Self::Seal { .. }
             | Self::Succeed(..) => 2,
             Self::RememberPolicies => 3,
-            Self::UpgradeToFourth => 4,
+            Self::UpgradeToFourth
+            | Self::Reserve(_)
+            | Self::Unreserve(_)
+            | Self::UseIndexes(..)
+            | Self::DropUnarchived(_)
+            | Self::Erase(_)
+            | Self::Erased(..) => 4,
             _ => 1,
         }
     }
@@ -244,6 +262,7 @@ impl Catalog {
                 let rests = evens && !self.is_upgraded;
                 self.open(change, after, rests.then_some(time))?
             }
+            Order::Erase(id) => self.erase(id)?,
             order => self.edit(time, order).map(|()| 0)?,
         };
         if counts {
@@ -289,12 +308,15 @@ impl Catalog {
     /// Applies an order that makes nothing with a number.
     fn edit(&mut self, time: Timestamp, order: Order) -> Checked {
         match order {
-            Order::Create { .. } | Order::CreateReplacement { .. } | Order::Change { .. } => {
-                unreachable!("they make a number")
-            }
+            Order::Create { .. }
+            | Order::CreateReplacement { .. }
+            | Order::Change { .. }
+            | Order::Erase(_) => unreachable!("they make a number"),
             Order::Upgrade => self.is_upgraded = true,
             Order::RememberPolicies => self.remember_policies(),
             Order::UpgradeToFourth => self.is_fourth = true,
+            Order::Reserve(names) => self.reserve(names)?,
+            Order::Unreserve(name) => self.unreserve(&name)?,
             Order::WantVersion(kind, version) => self.want_version(kind, version)?,
             Order::SwitchVersion(kind, version) => self.switch_version(&kind, version)?,
             Order::SetPolicy(id, policy) => self.set_policy(id, policy)?,
@@ -307,6 +329,9 @@ impl Catalog {
             Order::Seal { log, after, leader } => self.seal(log, after, leader)?,
             Order::Succeed(number, succession) => self.succeed(number, succession)?,
             Order::Drop(id) => self.drop_log(id)?,
+            Order::DropUnarchived(id) => self.drop_unarchived(id)?,
+            Order::UseIndexes(name, upto) => self.use_indexes(&name, upto),
+            Order::Erased(id, number, host) => self.on_erased(id, number, host),
             Order::CancelRestore(id) => self.cancel_restore(id)?,
             Order::Copies(id, copies) => {
                 let (copies, log) = (self.check_copies(copies)?, self.log(id)?);
@@ -423,11 +448,20 @@ impl Catalog {
                 return Err(format!("log {name:?} exists, as {kind:?} with {policy}"));
             }
             return Ok(id);
+        } else if restorer.is_none() && self.is_reserved(&name) {
+            return Err(format!("log {name:?} waits for its restore"));
         }
-        self.add_log(name, kind, spec, restorer)
+        // An archive may have a log from before its name was reserved.
+        if restorer.is_none() {
+            self.check_unreserved(&name)?;
+        }
+        self.check_room(false)?;
+        let id = self.add_log(name, kind, spec, restorer)?;
+        self.skip_used_indexes(id)?;
+        Ok(id)
     }
 
-    /// Adds a log under a name that is free.
+    /// Adds a log under a name that is free. The caller has checked that there is room.
     pub(super) fn add_log(
         &mut self,
         name: String,
@@ -436,9 +470,7 @@ impl Catalog {
         restorer: Option<NodeId>,
     ) -> Checked<LogId> {
         spec.leader_zone.as_deref().map_or(Ok(()), check_name)?;
-        if self.logs.len() >= Self::LOGS_MAX || self.last_log.0 == u32::MAX {
-            return Err(format!("a cluster has at most {} logs", Self::LOGS_MAX));
-        } else if restorer.is_some() && spec.policy.durability == Durability::Memory {
+        if restorer.is_some() && spec.policy.durability == Durability::Memory {
             return Err("a log in memory cannot begin from a backup".into());
         }
         let usual = self.default_copies().into();

@@ -28,6 +28,8 @@ pub struct Finding {
     #[doc(hidden)]
     pub remedy: Option<Remedy>,
     pub(crate) reader: Reader,
+    /// `true` if it is about a host that is known to run.
+    pub(crate) is_host_running: bool,
 }
 
 /// The one whose trouble a finding is.
@@ -206,9 +208,16 @@ pub enum Cause {
         host: NodeId,
         seed: NodeId,
     },
-    AwaitsCall {
+    AwaitsCall(NodeId),
+    AwaitsInit(NodeId),
+    AwaitsRestore(NodeId),
+    AwaitsArchive {
         host: NodeId,
-        only_joins: bool,
+        why: String,
+    },
+    Reserved {
+        count: usize,
+        first: String,
     },
     OutdatedProgram {
         kind: String,
@@ -243,6 +252,10 @@ pub enum Cause {
         /// Host that is drained, if too few are active.
         drained: Option<NodeId>,
         lacks_host: bool,
+    },
+    ManyLogs {
+        present: usize,
+        most: usize,
     },
     HostGone(NodeId),
     HostEmptied(NodeId),
@@ -361,6 +374,7 @@ impl Finding {
             commands: Vec::new(),
             remedy: None,
             reader: Reader(None),
+            is_host_running: false,
         }
     }
 

@@ -23,6 +23,8 @@ pub enum Step {
     SeeHosts(Hosts),
     /// Takes the steps of the log's quorum.
     SeeQuorum,
+    /// Takes the steps that rescue the log, or the catalog.
+    SeeRescue,
 
     // Work on machines.
     /// Starts these hosts.
@@ -50,6 +52,8 @@ pub enum Step {
         /// Host with a later catalog, which has to serve there.
         later: NodeId,
     },
+    /// Declares in the program that this kind of machine may be slow.
+    DeclareSlow(String),
     /// Restarts these hosts with an archive.
     SetArchive(Hosts),
     /// Lets a state on disk be confirmed by the build that wrote it, or accepts the new build.
@@ -70,6 +74,12 @@ pub enum Step {
     },
 
     // Orders.
+    /// Founds the cluster, if it is new.
+    Init,
+    /// Restores all logs from the archive into a new cluster, if the former one is lost.
+    RestoreAll,
+    /// Repeats the restore of all logs, or drops the logs that it lacks.
+    FinishRestore,
     /// Lets a host join.
     Admit {
         /// Its id.
@@ -89,6 +99,8 @@ pub enum Step {
     RaiseCopies(Vec<LogId>),
     /// Switches a kind of machine to its latest version.
     Switch(String),
+    /// Runs a command again that was blamed for the end of a process.
+    Retry(LogId),
     /// Verifies the archive.
     Verify,
     /// Drops a log whose restore cannot end.
@@ -142,7 +154,10 @@ pub enum Step {
 impl Step {
     /// Returns `true` if it only points to the steps of another finding.
     pub const fn is_waiting(&self) -> bool {
-        matches!(self, Self::SeeCatalog | Self::SeeHosts(_) | Self::SeeQuorum)
+        matches!(
+            self,
+            Self::SeeCatalog | Self::SeeHosts(_) | Self::SeeQuorum | Self::SeeRescue
+        )
     }
 
     /// Returns `true` if it is for a host that is not heard.
@@ -183,8 +198,8 @@ impl Step {
             .unwrap_or_else(|| self.plain_words())
     }
 
-    /// Returns words that name no call, flag or command. For a skip or a rescue, they are only the
-    /// beginning, which a [`Wording`](super::Wording) continues with its way to take the step.
+    /// Returns words that name no call, flag or command. For a skip or a rescue, they are only a
+    /// part, which a [`Wording`](super::Wording) completes with its way to take the step.
     pub fn plain_words(&self) -> String {
         match self {
             Self::SeeCatalog => "take the steps for the catalog".to_owned(),
@@ -194,6 +209,7 @@ impl Step {
                 )
             }
             Self::SeeQuorum => "bring its quorum back first".to_owned(),
+            Self::SeeRescue => "take the steps for the lost quorum".to_owned(),
             Self::Start(hosts) => format!("start {hosts}"),
             Self::StartPrimary => "start the host of the former primary".to_owned(),
             Self::StartSubstitute => "start one under the missing id".to_owned(),
@@ -210,6 +226,9 @@ impl Step {
                 "keep the directory of host {later}, and open its page. If the catalog serves there, \
                  and host {host} runs on an older copy of a disk, give host {host} a new directory"
             ),
+            Self::Init => "if the cluster is new, found it".to_owned(),
+            Self::RestoreAll => RESTORE_ALL.to_owned(),
+            Self::FinishRestore => FINISH_RESTORE.to_owned(),
             Self::Admit { host, .. } => format!("remove that cause, or stop host {host}"),
             Self::Drain(host) => format!("drain host {host} if it is dead"),
             Self::Undrain(host) => format!("undrain host {host}"),
@@ -222,6 +241,10 @@ impl Step {
                              present state again"
                     .to_owned()
             }
+            Self::DeclareSlow(kind) => {
+                format!("have the program declare that the machine {kind:?} may be slow")
+            }
+            Self::Retry(_) => "retry the log if the command is not to blame".to_owned(),
             Self::SetArchive(hosts) => format!("give {hosts} an archive"),
             Self::ConfirmBuild { hosts, former, .. } => format!(
                 "if that lasts, start {hosts} with {former}, and stop it cleanly before the update"
@@ -236,7 +259,10 @@ impl Step {
                 "promote the copy on host {host}, which may discard the writes that only the \
                  primary had. {NONE_RUNS}"
             ),
-            Self::SkipFailing { .. } => OTHER_HALTS.to_owned(),
+            Self::SkipFailing { hosts, .. } => format!(
+                "correct the state machine, and restart {hosts} with it, never two at once. Keep \
+                 the directories: no data is lost"
+            ),
             Self::SkipHanging { .. } => "wait if the command is only slow".to_owned(),
             Self::Rescue { loss, .. } | Self::RescueAll(loss) => format!(
                 "keep the directory of {}, which has the remaining data. Unless {} can get the \
@@ -252,6 +278,9 @@ impl Step {
     }
 }
 
+const RESTORE_ALL: &str =
+    "start the other hosts of that cluster. If all their disks are lost, restore all logs";
+const FINISH_RESTORE: &str = "if that restore has ended, repeat it, or drop the logs that it lacks";
 const RAISE_COPIES: &str = "unless that is intended, set the number of copies to 3";
 const KEEP_COPY: &str = "see that all hosts of the log run. If the copies still differ, make \
     `apply` deterministic, and name the copy to keep";

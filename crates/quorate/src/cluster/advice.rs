@@ -10,13 +10,19 @@ impl Wording for Calls {
     fn step(&self, step: &Step) -> Option<String> {
         let plain = step.plain_words();
         Some(match step {
+            Step::Init => format!("{plain} with `Cluster::init`"),
+            Step::RestoreAll => format!(
+                "{plain} with `Cluster::restore_all`. To begin without them, call \
+                 `Cluster::init_new`"
+            ),
             Step::Verify => {
                 format!("{plain}, and `Archive::verify` names the moments that are left")
             }
-            Step::SkipFailing { hosts, .. } => format!(
-                "{plain}. Otherwise call `Cluster::skip_command`, which shows this command, \
-                 and can restore the log without it. Or correct the state machine, and restart \
-                 {hosts} with it, never two at once. Keep the directories: no data is lost"
+            Step::DeclareSlow(kind) => format!("set `MAY_BE_SLOW` in the machine {kind:?}"),
+            Step::Retry(_) => "call `Cluster::retry_log` if the command is not to blame".to_owned(),
+            Step::SkipFailing { .. } => format!(
+                "call `Cluster::skip_command`, which shows this command, and can restore the log \
+                 without it. Or {plain}"
             ),
             Step::SkipHanging { hosts, .. } => format!(
                 "{plain}. Otherwise call `Cluster::skip_command`, which \

@@ -64,7 +64,7 @@ impl Cluster {
             let mut has_created = false;
             loop {
                 // A log that exists is also found while the catalog has no quorum.
-                let id = match self.look_up(name, until).await? {
+                let id = match self.look_up_unreserved(name, until).await? {
                     Some((id, log)) if fits(&log) => id,
                     _ => {
                         self.check_read_copies(&spec).await?;
@@ -88,6 +88,10 @@ impl Cluster {
                     Ok(client) => {
                         // In a new cluster, the first commands must not race with the switch.
                         self.switch_if_due(kind).await;
+                        #[cfg(feature = "archive")]
+                        if has_created {
+                            self.until_first_base(name, id).await;
+                        }
                         return Ok(client);
                     }
                 }
@@ -132,7 +136,8 @@ impl Cluster {
             }
             let until = self.deadline();
             loop {
-                let (id, log) = self.find(name).await?;
+                let found = self.look_up_unreserved(name, self.deadline()).await?;
+                let (id, log) = found.ok_or_else(|| ClusterError::NotFound(name.to_owned()))?;
                 kinds.check(name, &log.kind, machine)?;
                 match self.members(name, id, Some(self.deadline())).await {
                     Err(ClusterError::NotFound(_)) if self.is_replaced(name, id, until).await? => {}
@@ -187,7 +192,7 @@ impl Cluster {
         id: LogId,
         until: Instant,
     ) -> Result<bool, ClusterError> {
-        let found = self.look_up(name, until).await?;
+        let found = self.look_up_unreserved(name, until).await?;
         Ok(found.is_some_and(|(present, _)| present > id))
     }
 

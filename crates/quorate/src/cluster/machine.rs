@@ -7,8 +7,10 @@ use std::any::Any;
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use quorate_core::parts::StoresHashes;
 use quorate_core::{
     ApplyContext, Batch, EncodingError, MalformedSnapshot, Position, RequestError, Restorer,
     SnapshotSource, StateMachine, Timestamp,
@@ -21,7 +23,7 @@ use quorate_node::runtime::tasks::leave_worker;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
 use super::factory::Factory;
-use super::stops::{FENCED, Guard, Work};
+use super::stops::{FENCED, Guard, HELD_BACK, Work};
 use crate::remote::machine::encode_answer;
 
 type Batches<'a> = &'a mut dyn Iterator<Item = (ApplyContext, Batch)>;
@@ -36,10 +38,12 @@ pub(super) struct AnyMachine {
     pub(super) factory: Factory,
     /// Index of the last command since it was made, which tells one snapshot from another.
     pub(super) last_command: Position,
+    /// `true` once it has halted before a banned command.
+    pub(super) is_held_back: bool,
 }
 
 impl AnyMachine {
-    /// Applies a command through the guard. Returns `None` if that leaves it out.
+    /// Applies a command through the guard. Returns `None` if that leaves it out, or holds it back.
     #[inline]
     fn run_command<T>(
         &mut self,
@@ -50,9 +54,12 @@ impl AnyMachine {
         let guard = &self.factory.guard;
         if guard.leaves_out(at.position, command) {
             return None;
+        } else if guard.holds_back(at.position, command) {
+            self.is_held_back = true;
+            return None;
         }
         self.last_command = at.position;
-        let applied = guard.apply(at.position, || apply(&mut *self.inner));
+        let applied = guard.apply(at.position, command, || apply(&mut *self.inner));
         guard.on_applied(at.position, self.inner.halted());
         Some(applied)
     }
@@ -127,7 +134,9 @@ macro_rules! erase {
             ) -> (Option<AnyReply>, Option<u64>);
             fn reject_above(&self, command: &[u8], common: u16) -> Option<AnyReply>;
             fn read_stored_reply(&self, stored: &[u8]) -> Option<AnyReply>;
+            fn check_command(&self, command: &[u8]) -> Result<(), RequestError>;
             fn halted(&self) -> Option<&str>;
+            fn stores_hashes(&self) -> StoresHashes;
             fn replay(&mut self, batches: Batches<'_>) -> Option<(ApplyContext, Batch)>;
             fn apply_switch(&mut self, at: ApplyContext, version: u16);
             fn advance(&mut self, time: Timestamp);
@@ -179,8 +188,16 @@ macro_rules! erase {
                 self.0.read_stored_reply(stored).map(AnyReply::of::<S>)
             }
 
+            fn check_command(&self, command: &[u8]) -> Result<(), RequestError> {
+                self.0.check_command(command)
+            }
+
             fn halted(&self) -> Option<&str> {
                 self.0.halted()
+            }
+
+            fn stores_hashes(&self) -> StoresHashes {
+                self.0.stores_hashes()
             }
 
             fn replay(&mut self, batches: Batches<'_>) -> Option<(ApplyContext, Batch)> {
@@ -230,9 +247,22 @@ macro_rules! erase {
                 reply.unwrap_or_else(|| AnyReply(Box::new(NoReply)))
             }
 
+            fn check_command(&self, command: &[u8]) -> Result<(), RequestError> {
+                self.factory.guard.check(command)?;
+                self.inner.check_command(command)
+            }
+
             fn halted(&self) -> Option<&str> {
                 let fenced = || self.factory.guard.is_fenced().then_some(FENCED);
-                self.inner.halted().or_else(fenced)
+                self.inner.halted().or(self.is_held_back.then_some(HELD_BACK)).or_else(fenced)
+            }
+
+            fn stores_hashes(&self) -> StoresHashes {
+                let do_agree = self.factory.hosts_read_hashes.load(Ordering::Relaxed);
+                match self.inner.stores_hashes() {
+                    StoresHashes::Never => StoresHashes::Never,
+                    _ => StoresHashes::OnceHostsAgree(do_agree),
+                }
             }
 
             fn replay(&mut self, batches: Batches<'_>) -> Option<(ApplyContext, Batch)> {
@@ -333,7 +363,6 @@ macro_rules! erase {
 erase! {
     fn prefetch(&self, commands: &[&[u8]]);
     fn snapshot_bytes(&self) -> Option<u64>;
-    fn check_command(&self, command: &[u8]) -> Result<(), RequestError>;
     fn adds_data(&self, command: &[u8]) -> bool;
     fn switch_in(&self, command: &[u8]) -> Option<u16>;
     fn command_version(&self) -> u16;
@@ -388,6 +417,10 @@ impl SnapshotSource for Buffered {
 }
 
 impl SnapshotSource for AnySnapshot {
+    fn add_hash(&mut self) {
+        self.source.add_hash();
+    }
+
     fn prepare(&mut self) -> Result<(), EncodingError> {
         self.guard.run(self.work, || self.source.prepare())
     }
@@ -419,7 +452,7 @@ impl<S: StateMachine> DynReply for ReplyOf<S> {
     }
 
     fn encode(&self) -> Result<Bytes, RequestError> {
-        encode_answer(&self.0)
+        encode_answer::<S, _>(&self.0)
     }
 }
 

@@ -11,9 +11,14 @@ mod advice;
 pub mod archive;
 mod backup;
 mod builds;
+#[cfg(feature = "tls")]
+mod certificates;
 mod config;
+mod drops;
+mod erase;
 mod error;
 mod factory;
+mod founding;
 #[cfg(feature = "metrics")]
 mod http;
 mod kind;
@@ -23,8 +28,10 @@ mod lookup;
 mod machine;
 mod on_disk;
 mod orders;
+mod other_type;
 mod ready;
 mod restore;
+mod reused_names;
 mod rfc3339;
 mod stops;
 mod testing;
@@ -48,6 +55,7 @@ use tracing::Instrument;
 
 pub use self::backup::BackupInfo;
 pub use self::config::ClusterConfig;
+pub use self::drops::DropOptions;
 pub use self::error::ClusterError;
 pub use self::kind::LogContext;
 pub use self::led::Led;
@@ -98,8 +106,8 @@ struct Handle {
     timeouts: SessionConfig,
     front: Arc<Front>,
     logs: Arc<Logs>,
-    #[cfg(all(feature = "metrics", feature = "tls"))]
-    certificates: http::Certificates,
+    #[cfg(feature = "tls")]
+    certificates: certificates::Certificates,
     transport: Transport,
     readiness: Readiness,
     #[cfg(feature = "archive")]
@@ -111,8 +119,9 @@ struct Handle {
 }
 
 impl Cluster {
-    /// Locks the directory, opens both ports, and returns. The host then founds the cluster, joins
-    /// it, or opens its logs again, and repairs them if needed.
+    /// Locks the directory, opens both ports, and returns. The host then joins the cluster, or opens
+    /// its logs again, and repairs them if needed. A new cluster waits for [`Self::init`], unless it
+    /// is on loopback.
     ///
     /// Must be called within a tokio runtime with time and I/O enabled. Give it several threads.
     ///
@@ -143,6 +152,7 @@ impl Cluster {
         let kinds = Arc::new(config.kinds);
         let stops = or_stop(&host, prepare(&host).await).await?;
         let program = Typed {
+            id,
             kinds: Arc::clone(&kinds),
             accepted_builds: Arc::new(builds::AcceptedBuilds {
                 names: config.accepted_builds,
@@ -156,11 +166,15 @@ impl Cluster {
             view,
             service: ServiceTracker::new(id),
             stops: Arc::clone(&stops),
+            certificate_valid_for: None,
+            hosts_read_hashes: Arc::default(),
             #[cfg(feature = "archive")]
             archiver: archiver.clone(),
         };
         let driver = Driver::new(host.clone(), config.settings, program).await;
         let driver = or_stop(&host, driver).await?;
+        #[cfg(feature = "archive")]
+        let driver = archive::watch_while_empty(driver, config.is_new);
         let front = Arc::new(Front {
             id,
             view: views,
@@ -178,8 +192,8 @@ impl Cluster {
             console: OnceLock::new(),
             timeouts,
             front,
-            #[cfg(all(feature = "metrics", feature = "tls"))]
-            certificates: http::Certificates(network.clone(), config.port.tls.clone()),
+            #[cfg(feature = "tls")]
+            certificates: certificates::Certificates(network.clone(), config.port.tls.clone()),
             logs: Logs::new(Hosts::new(
                 config.client,
                 Some((Arc::clone(&service), id, network)),
@@ -192,12 +206,15 @@ impl Cluster {
             stop,
             ended,
         };
+        #[cfg(feature = "tls")]
+        spawn(handle.certificates.clone().watch(driver.asker()));
         let ports = serve(service, listener, host, config.port);
         // A task of its own, so that the logs are also stopped after its panic.
         let running = spawn(run(driver, ports, stopping).in_current_span());
         let this = Self(Arc::new(handle));
         spawn(this.stop_after(running, end));
         spawn(this.switch_when_due());
+        spawn(this.erase_when_ordered());
         Ok(this)
     }
 
@@ -309,7 +326,8 @@ impl Cluster {
     }
 
     /// Checks that this host can stop now without stopping a log: each of its logs keeps a quorum
-    /// of live copies that hear each other. It waits for new reports of the other hosts, up to 5 s.
+    /// of live copies that hear each other. It waits up to 5 s for new reports of the other hosts,
+    /// and for logs that were just created.
     ///
     /// The answer reserves nothing, and holds for one stop. Ask again before the next host stops.
     ///

@@ -19,68 +19,6 @@ use crate::ClusterMachine;
 const SHOWN_WITHIN: Duration = Duration::from_secs(5);
 
 impl Cluster {
-    /// Drops a log. Its hosts delete their copies, and the name is free at once. With an archive, it
-    /// first waits up to 5 s for the last upload, and afterwards up to 2 s for the mark of its end.
-    ///
-    /// Returns once the hosts that are heard serve it no more. Others do so when they return.
-    ///
-    /// # Errors
-    /// [`ClusterError::NotFound`], or as [`Self::drain`]. After [`ClusterError::TimedOut`], the log
-    /// may be dropped, and still be served by a host that is behind. The drop of `NAME (restoring)` is
-    /// refused if that [restore](Self::restore_replacing) ends first.
-    ///
-    /// # Cancel safety
-    /// A cancelled call may still be carried out. Look at the health before you repeat it.
-    pub async fn drop(&self, name: &str) -> Result<(), ClusterError> {
-        let found = self.find(name).await?;
-        #[cfg(feature = "archive")]
-        self.archive_before_drop(name).await;
-        // A replacement may take the place of its former log before this order arrives. It then has
-        // another name, and the only state of that name.
-        let order = match found.1.replaces {
-            Some(_) => Order::CancelRestore(found.0),
-            None => Order::Drop(found.0),
-        };
-        self.order(vec![order]).await?;
-        self.until_drops_are_known().await?;
-        #[cfg(feature = "archive")]
-        self.until_end_is_archived(found.0, &found.1).await;
-        Ok(())
-    }
-
-    /// Waits until no host that is heard serves a log that the catalog has dropped.
-    pub(super) fn until_drops_are_known(&self) -> Pending<'_, ()> {
-        self.until_drops_hold(None)
-    }
-
-    /// Also waits until no silent host can commit a write to the `replaced` log. That comes with the
-    /// last catalog that had it.
-    pub(super) fn until_drops_hold(
-        &self,
-        replaced: Option<(LogId, Arc<Catalog>)>,
-    ) -> Pending<'_, ()> {
-        Box::pin(async move {
-            let (serial, until) = (self.catalog().serial, self.deadline());
-            let is_known = || {
-                let replaced = replaced.clone();
-                self.ask(move |driver| {
-                    let keeper = driver.keeper();
-                    keeper.is_known_everywhere(serial)
-                        && !replaced
-                            .is_some_and(|(log, before)| keeper.may_still_commit(log, &before))
-                })
-            };
-            while !is_known().await? {
-                if until <= Instant::now() {
-                    let why = "the log is dropped, but some host may still serve it";
-                    return Err(ClusterError::TimedOut(why.to_owned()));
-                }
-                sleep(RETRY_AFTER).await;
-            }
-            Ok(())
-        })
-    }
-
     /// Asks for this program's [latest version](ClusterMachine::LATEST_VERSION) of `S`. Once all
     /// hosts have it, the cluster switches all logs of that kind, also those that are created or
     /// restored later. **That is final**: older programs cannot run those logs any more.

@@ -10,6 +10,7 @@ mod founders;
 mod full_disks;
 mod gray;
 mod hosts;
+mod init;
 #[path = "../../../../jobs/src"]
 mod jobs {
     mod outbox;
@@ -23,6 +24,8 @@ mod members;
 mod process;
 mod queue;
 mod results;
+mod sign_ups;
 mod stopped_logs;
+mod timers;
 
 use quorate::simulation::Outcome as Result;

@@ -2,6 +2,9 @@
 
 mod builds;
 mod damage;
+mod drops;
+mod erasures;
+mod founding;
 mod mistakes;
 mod packs;
 mod refusals;
@@ -17,7 +20,7 @@ use object_store::ObjectStore;
 use object_store::path::Path;
 use quorate::archive::{Archive, ArchiveError, Moment, Offline};
 use quorate::simulation::{SimulatedHost, Simulation, elapsed};
-use quorate::{Cluster, ClusterConfig, LogSpec, Position, ReadLevel, Timestamp};
+use quorate::{Cluster, ClusterConfig, DropOptions, LogSpec, Position, ReadLevel, Timestamp};
 use quorate_node::runtime::simulated::{root, wall_time};
 use quorate_runtime_sim::list::List;
 use quorate_runtime_sim::store::FaultyStore;
@@ -59,6 +62,7 @@ fn start(world: &mut Simulation, hosts: u64, policy: &'static str) -> FaultyStor
 fn lose_all(world: &mut Simulation, hosts: u64) {
     (1..=hosts).for_each(|id| world.wipe(id));
     world.heal();
+    world.on(1, async |cluster| Ok(cluster.init_new().await?));
     world.settle();
 }
 
@@ -67,6 +71,11 @@ async fn create(cluster: &Cluster, name: &str, policy: &str) -> Result {
         .create::<List>(name, LogSpec::new(policy.parse()?))
         .await?;
     Ok(())
+}
+
+async fn drop_unarchived(cluster: &Cluster, name: &str) -> Result {
+    let options = DropOptions::default().unarchived();
+    Ok(cluster.drop_with(name, options).await?)
 }
 
 /// Appends ids to a log, and returns the index of the last.
