@@ -1,5 +1,8 @@
 # docker build -f deploy/Dockerfile -t quorate-kv .
-# docker run -p 127.0.0.1:17001:17001 -v quorate:/data quorate-kv
+# docker run -d --name quorate -p 127.0.0.1:17001:17001 -v quorate:/data quorate-kv
+# Found the cluster, only on its first day, and get the password for clients:
+# docker exec quorate quorate-kv init --secret /data/secret 127.0.0.1:17001
+# docker exec quorate quorate-kv secret --password /data/secret
 FROM rust:1.100-slim-bookworm AS build
 WORKDIR /source
 COPY . .

@@ -18,8 +18,8 @@ said=$(systemd-analyze verify --man=no --recursive-errors=no "$work/jobq.service
 grep -q '^ExecReload=.* -HUP $MAINPID$' quorate.service
 
 # The unit provides each key that the settings name, and also starts without it.
-for setting in peer-tls-key tls-key; do
-    key=$(sed -n "s|^# $setting = \"/run/credentials/quorate.service/\(.*\)\"|\1|p" member.toml)
+for setting in secret peer-tls-key tls-key; do
+    key=$(sed -n "s|^[# ]*$setting = \"/run/credentials/quorate.service/\(.*\)\"|\1|p" member.toml)
     grep -qxF "LoadCredential=$key:/etc/quorate/$key" quorate.service
     grep -q "^SetCredential=$key:." quorate.service
 done
@@ -28,10 +28,11 @@ done
 grep -qxF '**/target' ../.dockerignore
 mkdir "$work/bin"
 ln -s "$server" "$work/bin/quorate-kv"
-sed -E "s|/data/member|$work/image --peer-addr 127.0.0.1:0|; s|0.0.0.0:[0-9]+|127.0.0.1:0|g" \
+sed -E "s|/data/member|$work/image --peer-addr 127.0.0.1:0|; s|/data/secret|$work/secret|g; s|0.0.0.0:[0-9]+|127.0.0.1:0|g" \
     entrypoint.sh >"$work/entrypoint.sh"
 image() { env -i PATH="$work/bin:$PATH" "$@" timeout -s TERM 5 sh "$work/entrypoint.sh" 2>&1 || true; }
 said=$(image) && [[ $said == *"ready id=1 "* ]] || { echo "$said"; exit 1; }
+[ "$(stat -c %a "$work/secret")" = 600 ]
 said=$(image QUORATE_ID=2) && [[ $said == "quorate-kv: "*--data* ]] || { echo "$said"; exit 1; }
 
 promtool check config --lint-fatal prometheus.yaml
@@ -43,6 +44,7 @@ python3 -m venv "$work/python"
 
 # The settings are taken, but this member is alone and on loopback: it must not dial the hosts that the example names.
 sed -e "s|/var/lib/quorate|$work|; s|0.0.0.0:1[78]001|127.0.0.1:0|; s|^seeds = .*|seeds = \"1=127.0.0.1:1\"|" \
+    -e "s|^secret = .*|secret = \"$work/secret\"|" \
     -e "s|^address = .*|address = \"127.0.0.1:1\"|" member.toml >"$work/member.toml"
 if grep internal "$work/member.toml"; then exit 1; fi
 timeout -s TERM 8 "$server" --config "$work/member.toml" --metrics-addr off >"$work/said" 2>"$work/log" || true

@@ -1,6 +1,12 @@
-# A cluster that manages itself. Pod quorate-N is host N + 1. The first start waits until the first three run.
+# A cluster that manages itself. Pod quorate-N is host N + 1.
 # After a lost volume, a pod gets its data back from the others.
-# Once the cluster exists, add --join-only, so that pods which lose their volumes found no second one.
+#
+# Make the secret, and apply this file. Once the first three pods run, found the cluster. Do that
+# only on its first day. The last command prints the password for clients.
+#   docker run --rm quorate-kv secret | kubectl create secret generic quorate --from-file=secret=/dev/stdin
+#   kubectl apply -f kubernetes.yaml
+#   kubectl exec quorate-0 -- quorate-kv init 127.0.0.1:17001
+#   kubectl exec quorate-0 -- quorate-kv secret --password /etc/quorate/secret
 #
 # To grow, raise `replicas`: the data spreads over all pods, with three copies of each key. That
 # needs clients of Redis Cluster, such as `redis-cli -c`, which reach each pod by its name.
@@ -73,15 +79,16 @@ spec:
           # Build it with deploy/Dockerfile, and put the name that it has in your registry here.
           image: quorate-kv
           command: [sh, -c]
-          # Any pod that knows --cluster-name and reaches port 18001 may join: choose your own, or use certificates.
           args:
             - >-
-              exec quorate-kv --id $(( ${HOSTNAME##*-} + 1 )) --data /data/member --cluster-name quorate ${ZONE:+--zone $ZONE}
+              exec quorate-kv --id $(( ${HOSTNAME##*-} + 1 )) --data /data/member ${ZONE:+--zone $ZONE}
               --seeds 1=quorate-0.quorate:18001,2=quorate-1.quorate:18001,3=quorate-2.quorate:18001 --reuse-id
               --client-addr 0.0.0.0:17001 --peer-addr 0.0.0.0:18001 --metrics-addr 0.0.0.0:19001
               --address $HOSTNAME.quorate:18001 --announce-addr $HOSTNAME.quorate.$NAMESPACE.svc:17001
               --redis-cluster
           env:
+            # Commands in the pod, such as `quorate-kv status`, log in with it, too.
+            - {name: QUORATE_SECRET, value: /etc/quorate/secret}
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             # Empty unless your Kubernetes copies this label from the node to the pod.
@@ -109,6 +116,11 @@ spec:
             periodSeconds: 2
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: secret, mountPath: /etc/quorate, readOnly: true}
+      volumes:
+        - name: secret
+          # The default mode lets all users read it, which the server refuses.
+          secret: {secretName: quorate, defaultMode: 0440}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -25,7 +25,7 @@ const RUN: &str = "Runs a host until it is stopped. Each setting can also be a v
 
 /// Runs a host of this service, and looks after its cluster.
 ///
-/// All commands but `run`, `rescue` and `verify` need a host that runs on this machine. Any host
+/// All commands but `run`, `secret`, `rescue` and `verify` need a host that runs on this machine. Any host
 /// will do.
 #[derive(Debug, Parser)]
 #[command(after_help = EXIT_CODES, arg_required_else_help = true)]
@@ -141,6 +141,12 @@ pub(crate) enum Command {
     Rescue(Rescue),
     /// Restores each log in the archive for a trial, and keeps nothing
     Verify(Source),
+    /// Prints a new secret for `run --secret`. A file that takes the output becomes private
+    Secret {
+        /// Prints the key for the clients of the secret in this file. Nobody can join with that key
+        #[arg(long, value_name = "FILE")]
+        clients: Option<PathBuf>,
+    },
     /// Prints the script with which a shell completes these commands
     Completions {
         shell: clap_complete::Shell,

@@ -19,7 +19,7 @@ pub(crate) const VERSION: u8 = 76;
 pub(crate) const SETTINGS: u8 = 78;
 
 /// Names from the messages of the library, and what they are called on the command line.
-const GLOSSARY: [(&str, &str); 18] = [
+const GLOSSARY: [(&str, &str); 21] = [
     ("`Archive::accept_other_results`", "--accept-other-results"),
     ("`Archive::keep`", "--archive-keep"),
     ("`Archive::of_cluster`", "--cluster ID"),
@@ -29,10 +29,13 @@ const GLOSSARY: [(&str, &str); 18] = [
     ("`Cluster::skip_command`", "skip LOG"),
     ("`ClusterConfig::address`", "--address"),
     ("`ClusterConfig::archive`", "run --archive"),
+    ("`ClusterConfig::insecure`", "--insecure"),
     ("`ClusterConfig::listen_on`", "--listen-on"),
+    ("`ClusterConfig::secret`", "--secret FILE"),
     ("`listen_on`", "--listen-on"),
     ("`Moment::before`", "--before INDEX@TIME"),
     ("`Offline::skip_command`", "--skip LOG:INDEX"),
+    ("`Secret::generate`", "secret > FILE"),
     ("`replacing`", "restore LOG"),
     ("`replacing_another_log`", "drop, and then restore --as"),
     ("`restore_from`", "restore --cluster ID LOG"),

@@ -23,7 +23,8 @@
 //! ```
 //!
 //! ```console
-//! $ shop run --id 1 --seeds 1=a:7000,2=b:7000,3=c:7000 --archive /mnt/archive
+//! $ shop secret > secret
+//! $ shop run --id 1 --seeds 1=a:7000,2=b:7000,3=c:7000 --secret secret --archive /mnt/archive
 //! $ shop status
 //! $ shop show acme --at 14:03
 //! $ shop restore acme --before 4711
@@ -45,6 +46,7 @@ mod machines;
 mod moments;
 mod output;
 mod run;
+mod secret;
 mod settings;
 mod socket;
 #[cfg(feature = "sqlite")]
@@ -211,6 +213,9 @@ impl Console {
             Err(failure) => Err(failure),
             Ok(call) => match call.line.command {
                 Command::Run(_) => run::run(&self, call, service).await,
+                Command::Secret { clients } => {
+                    secret::print(clients.as_deref(), call.line.global.json, &mut terminal)
+                }
                 Command::Completions { shell } => {
                     let mut script = Vec::new();
                     let mut definition = arguments::definition::<A>();

@@ -51,7 +51,18 @@ pub(crate) struct Settings {
     /// Joins on an empty directory although this id was removed
     #[arg(long, env = "QUORATE_REUSE_ID")]
     reuse_id: bool,
-    /// This host's certificate, which encrypts the ports for hosts and clients
+    /// File with the secret of all hosts, from the command `secret`. It encrypts and guards the ports for hosts and clients. Needed off loopback
+    #[arg(
+        long,
+        env = "QUORATE_SECRET",
+        value_name = "FILE",
+        conflicts_with = "tls_cert"
+    )]
+    secret: Option<PathBuf>,
+    /// Admits hosts and clients without a secret: whoever reaches a port can read and change all data. With --secret, it lets a running cluster get one
+    #[arg(long, env = "QUORATE_INSECURE")]
+    insecure: bool,
+    /// This host's certificate, in place of --secret
     #[arg(long, env = "QUORATE_TLS_CERT", value_name = "FILE", requires_all = ["tls_key", "tls_ca"])]
     tls_cert: Option<PathBuf>,
     /// Private key of that certificate
@@ -150,6 +161,13 @@ impl Settings {
             ClusterConfig::election_timeout,
         );
         config = set(config, &self.accept_build, ClusterConfig::accept_build);
+        let secret = self.secret.as_deref().map(crate::secret::open);
+        config = set(config, secret.transpose()?, ClusterConfig::secret);
+        config = set(
+            config,
+            self.insecure.then_some(true),
+            ClusterConfig::insecure,
+        );
         if let (Some(cert), Some(key), Some(authorities)) =
             (&self.tls_cert, &self.tls_key, &self.tls_ca)
         {

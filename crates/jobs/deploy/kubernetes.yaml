@@ -1,5 +1,14 @@
-# Pod jobq-N is host N + 1. The first start waits until the first three run. The console is
-# `kubectl exec -it jobq-0 -- jobq status`.
+# Pod jobq-N is host N + 1. The console is `kubectl exec -it jobq-0 -- jobq status`.
+#
+# Make the secret, and apply this file. Once the first three pods run, found the cluster. Do that
+# only on its first day.
+#   docker run --rm jobq secret | kubectl create secret generic jobq --from-file=secret=/dev/stdin
+#   kubectl apply -f kubernetes.yaml
+#   kubectl exec jobq-0 -- jobq init
+#
+# The service asks for no password, so it listens only on 127.0.0.1:8000 of its pod. Add your
+# gateway as a second container, with a port named `gateway`. For a trial, use
+# `kubectl port-forward jobq-0 8000`.
 #
 # To grow, raise `replicas`. To shrink, run `jobq remove HOST --wait` for each of the highest ids.
 # Then lower `replicas`, and delete their volume claims.
@@ -22,7 +31,7 @@ metadata:
 spec:
   selector: {app: jobq}
   ports:
-    - {name: http, port: 8000}
+    - {name: http, port: 8000, targetPort: gateway}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -69,12 +78,10 @@ spec:
             # Below the volume's root, so that a rescue can move it aside.
             - {name: QUORATE_DIR, value: /var/lib/jobq/host}
             - {name: QUORATE_SEEDS, value: "1=jobq-0.jobq-hosts:7000,2=jobq-1.jobq-hosts:7000,3=jobq-2.jobq-hosts:7000"}
-            # Any pod that knows this name and reaches port 7000 may join. Certificates prevent that.
-            - {name: QUORATE_CLUSTER_NAME, value: jobq}
+            - {name: QUORATE_SECRET, value: /etc/jobq/secret}
             - {name: QUORATE_REUSE_ID, value: "true"}
             - {name: QUORATE_LISTEN_ON, value: 0.0.0.0}
             - {name: QUORATE_PAGE, value: "0.0.0.0:9000"}
-            - {name: JOBS_HTTP, value: "0.0.0.0:8000"}
             # Empty unless your Kubernetes copies this label from the node to the pod.
             - name: QUORATE_ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
@@ -83,7 +90,6 @@ spec:
             - secretRef: {name: jobq-archive}
           ports:
             - {name: hosts, containerPort: 7000}
-            - {name: http, containerPort: 8000}
             - {name: page, containerPort: 9000}
           startupProbe:
             httpGet: {path: /livez, port: page}
@@ -97,6 +103,11 @@ spec:
             periodSeconds: 2
           volumeMounts:
             - {name: data, mountPath: /var/lib/jobq}
+            - {name: secret, mountPath: /etc/jobq, readOnly: true}
+      volumes:
+        - name: secret
+          # The default mode lets all users read it, which the host refuses.
+          secret: {secretName: jobq, defaultMode: 0440}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,8 +1,9 @@
 //! Runs the lines of `docs/library/runbook.md` on real processes, while tenants write.
 //!
-//! Each machine is a folder, and the test plays systemd. It changes the lines only in their paths
-//! and in the index of the example, and it answers their questions with `--yes`.
-#![cfg(unix)]
+//! Each machine is a folder and a network namespace, and the test plays systemd. It changes the
+//! lines only in their paths and in the index of the example, and it answers their questions with
+//! `--yes`.
+#![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +19,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use quorate_fixtures::ports::reserved_address;
+use quorate_fixtures::namespaces;
 use serde_json::Value;
 
 const PAGE: &str = include_str!("../../../docs/library/runbook.md");
@@ -55,8 +56,8 @@ impl Site {
             link(env!("CARGO_BIN_EXE_jobq"), "jobq-new");
             let machine = Machine {
                 root,
-                address: reserved_address(),
-                http: reserved_address(),
+                address: format!("{}:7000", namespaces::ip(id)),
+                http: format!("{}:8000", namespaces::ip(id)),
                 process: None,
             };
             (id, machine)
@@ -78,17 +79,14 @@ impl Site {
             .create(true)
             .append(true)
             .open(machine.root.join("log"));
-        let mut host = Command::new(machine.root.join("usr/local/bin/jobq"));
-        // Flags and variables replace each address in the file.
+        let mut host = namespaces::command(id, machine.root.join("usr/local/bin/jobq"));
+        // Flags and variables replace the names and the paths in the file.
         host.args(["run", "--config", SETTINGS, "--id", &id.to_string()])
             .args(["--seeds", &seeds.join(","), "--address", &machine.address])
-            .args([
-                "--listen-on=127.0.0.1",
-                "--page=127.0.0.1:0",
-                "--archive-every=1s",
-            ])
+            .arg("--archive-every=1s")
             .envs(machine.variables())
             .env("QUORATE_ARCHIVE", self.dir.path().join("archive"))
+            .env("QUORATE_SECRET", self.dir.path().join("secret"))
             .env("JOBS_HTTP", &machine.http)
             .env("NOTIFY_SOCKET", &notify);
         machine.process = Some(
@@ -452,8 +450,14 @@ fn lose_two_disks(site: &mut Site, load: &Load) {
 #[test]
 #[ignore = "long: `cargo xtask long-tests` runs it"]
 fn each_duty_of_the_runbook_keeps_the_writes_that_it_promises() {
+    let test = "each_duty_of_the_runbook_keeps_the_writes_that_it_promises";
+    if !namespaces::enter(test, 4) {
+        return;
+    }
     let site = &mut Site::new();
+    site.run(1, "jobq secret > ~/../secret");
     (1..=3).for_each(|id| site.start(id));
+    site.run(1, "jobq init");
     site.run(1, "jobq wait");
     let load = Ending(Arc::default());
     let load = &load.0;

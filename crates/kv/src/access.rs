@@ -1,19 +1,98 @@
-//! Users, and ports that are open to others.
+//! Who may connect to the two ports.
 
-use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use quorate_kv::config::{Options, Settings};
+use quorate_kv::config::{ProcessOptions, Settings};
 use quorate_kv::server::Users;
 use quorate_node::tasks::spawn;
-use quorate_transport::Network;
+use quorate_transport::{BindError, Network, is_exposed};
 use tokio::signal::unix::Signal;
 
-use crate::End;
+use crate::certificates::{self, ForClients};
+use crate::{End, secret};
 
-/// Reads the users that these options name.
-pub(crate) fn users(options: &Options) -> Result<Option<Users>, End> {
-    options.users.as_deref().map(read_users).transpose()
+const MEMBERS_ADVICE: &str = "Make one with `quorate-kv secret > FILE`, and start all hosts with \
+                              --secret FILE. Or accept that risk with --insecure";
+const CLIENTS_ADVICE: &str = "Make one with `quorate-kv secret > FILE`, and start all hosts with \
+                              --secret FILE: clients then need the password from `quorate-kv \
+                              secret --password FILE`. Or set --users, or accept that risk with \
+                              --insecure";
+
+/// Returns the network for other members. Fails if it would let other machines in unasked.
+pub(crate) fn network(options: &ProcessOptions, settings: &Settings) -> Result<Network, End> {
+    let is_insecure = options.insecure.unwrap_or(false);
+    let certified = certificates::network(&options.member, &settings.node.advertise)?;
+    let network = match (certified, &options.secret) {
+        (Network::Sockets, Some(file)) => secret::network(file, is_insecure)?,
+        (Network::Sockets, None) if is_insecure => Network::Insecure,
+        (network, _) => network,
+    };
+    let listen = &settings.node.listen;
+    if network.check(listen).is_err() {
+        return Err(exposed("--peer-addr", listen, MEMBERS_ADVICE));
+    }
+    Ok(network)
+}
+
+fn exposed(flag: &str, address: &str, advice: &'static str) -> End {
+    let address = format!("{flag} {address}");
+    End::new(78, BindError::Exposed { address, advice })
+}
+
+/// Users that may log in, and where they come from.
+#[derive(Clone)]
+pub(crate) struct Logins {
+    pub(crate) users: Users,
+    source: Source,
+}
+
+#[derive(Clone)]
+enum Source {
+    Users(PathBuf),
+    Secret(PathBuf),
+}
+
+/// Returns the logins, if clients need one. Fails if the port would let other machines in unasked.
+pub(crate) fn logins(
+    options: &ProcessOptions,
+    settings: &Settings,
+    tls: Option<&ForClients>,
+) -> Result<Option<Logins>, End> {
+    let address = &settings.client_addr;
+    if let Some(file) = &options.member.users {
+        return Source::Users(file.clone()).open().map(Some);
+    } else if tls.is_some_and(ForClients::verifies_clients) || !is_exposed(address) {
+        return Ok(None);
+    }
+    let source = options.secret.clone().map(Source::Secret);
+    let logins = source.map(Source::open).transpose()?;
+    if options.insecure.unwrap_or(false) {
+        let risk = "insecure: whoever reaches this port can read and change all data";
+        tracing::warn!(address, "{risk}");
+        return Ok(logins.map(|Logins { users, source }| Logins {
+            users: users.optional(),
+            source,
+        }));
+    } else if logins.is_none() {
+        return Err(exposed("--client-addr", address, CLIENTS_ADVICE));
+    }
+    Ok(logins)
+}
+
+impl Source {
+    fn open(self) -> Result<Logins, End> {
+        Ok(Logins {
+            users: self.read()?,
+            source: self,
+        })
+    }
+
+    fn read(&self) -> Result<Users, End> {
+        match self {
+            Self::Users(file) => read_users(file),
+            Self::Secret(file) => Ok(Users::of_secret(&secret::passwords(file)?)),
+        }
+    }
 }
 
 fn read_users(path: &Path) -> Result<Users, End> {
@@ -31,47 +110,21 @@ fn read_users(path: &Path) -> Result<Users, End> {
     Ok(users)
 }
 
-fn reload(path: &Path, users: &Users) -> Result<(), End> {
-    users.replace(&read_users(path)?);
+fn reload(logins: &Logins) -> Result<(), End> {
+    logins.users.replace(&logins.source.read()?);
     Ok(())
 }
 
-/// Reads the file of `users` again at each SIGHUP, which no longer ends the process. Certificates
-/// need no signal: each handshake looks whether their files have changed.
-pub(crate) fn reload_on_hangup(mut hangups: Signal, options: &Options, users: Option<Users>) {
-    let file = options.users.clone().zip(users);
+/// Reads the file of the `logins` again at each SIGHUP, which no longer ends the process. TLS needs
+/// no signal: each handshake looks whether its files have changed.
+pub(crate) fn reload_on_hangup(mut hangups: Signal, logins: Option<Logins>) {
     spawn(async move {
         while hangups.recv().await.is_some() {
-            match file.as_ref().map(|(path, users)| reload(path, users)) {
+            match logins.as_ref().map(reload) {
                 None => tracing::info!("SIGHUP: there are no --users to read again"),
                 Some(Ok(())) => tracing::info!("SIGHUP: the users were read again"),
                 Some(Err(End { why, .. })) => tracing::error!(why, "SIGHUP: the former users stay"),
             }
         }
     });
-}
-
-/// Warns of each port that others can reach and that asks nobody who they are.
-pub(crate) fn warn_of_open_ports(settings: &Settings, knows_clients: bool) {
-    let client = &settings.client_addr;
-    if !knows_clients && !is_local(client) {
-        tracing::warn!(
-            address = client,
-            "everybody who reaches this port can read and write all data: set --users or --tls-ca, or keep it private"
-        );
-    }
-    let peer = &settings.node.listen;
-    if matches!(settings.node.network, Network::Sockets) && !is_local(peer) {
-        tracing::warn!(
-            address = peer,
-            "everybody who reaches this port can pose as a member: set --peer-tls-cert, or keep it private"
-        );
-    }
-}
-
-/// Returns `true` if only this host can reach the address.
-fn is_local(address: &str) -> bool {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let host = host.trim_matches(['[', ']']);
-    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }

@@ -7,6 +7,8 @@ mod certificates;
 mod logging;
 mod metrics;
 mod protocol;
+#[cfg_attr(not(feature = "tls"), path = "no_secret.rs")]
+mod secret;
 #[cfg(feature = "metrics")]
 mod site;
 mod start;
@@ -23,8 +25,7 @@ use quorate_journal::SyncDelay;
 use quorate_kv::KvStore;
 use quorate_kv::config::{Options, ProcessOptions, Settings, with_flags};
 use quorate_kv::server::{
-    AnnouncedAddress, CLOSE_GRACE, ClusterOptions, Server, ServerMetrics, Users,
-    raise_descriptor_limit,
+    AnnouncedAddress, CLOSE_GRACE, ClusterOptions, Server, ServerMetrics, raise_descriptor_limit,
 };
 use quorate_kv::store::keep_spare_memory;
 use quorate_node::tasks::spawn_blocking;
@@ -35,6 +36,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use access::Logins;
 use certificates::{ForClients, InUse};
 use logging::Logging;
 
@@ -83,7 +85,7 @@ fn serve_until_stopped() -> Result<(), End> {
     }
     let runtime = runtime(settings.threads)?;
     runtime.block_on(async {
-        access::reload_on_hangup(hangups, &options, surroundings.users.clone());
+        access::reload_on_hangup(hangups, surroundings.logins.clone());
     });
     let end = runtime.block_on(run(&options, &settings, surroundings, signals));
     // A start or a repair may have been cut off, or a disk may not respond.
@@ -142,14 +144,15 @@ impl From<LogFailure> for End {
 /// Settings of the process that do not concern the member.
 struct Surroundings {
     metrics: Option<metrics::Endpoint>,
-    users: Option<Users>,
+    logins: Option<Logins>,
+    is_insecure: bool,
     tls: Option<ForClients>,
     max_memory: Option<u64>,
     announced: Option<AnnouncedAddress>,
     cluster: ClusterOptions,
 }
 
-/// Reads the settings, the users and the certificates, and starts the log output.
+/// Reads the settings, the secret, the users and the certificates, and starts the log output.
 fn prepare() -> Result<(Options, Settings, Surroundings, Logging), End> {
     let mut all = ProcessOptions::gather().map_err(|error| End::new(78, error))?;
     all.await_names(NAMES_TIMEOUT)
@@ -159,11 +162,10 @@ fn prepare() -> Result<(Options, Settings, Surroundings, Logging), End> {
     let cluster = all
         .cluster(&settings)
         .map_err(|error| End::new(78, error))?;
-    settings.node.network = certificates::network(options, &settings.node.advertise)?;
-    let (users, tls) = (access::users(options)?, ForClients::open(options)?);
+    settings.node.network = access::network(&all, &settings)?;
+    let tls = ForClients::open(options)?;
     let logging = Logging::start(options.log.as_deref().unwrap_or("info"))?;
-    let verifies_clients = tls.as_ref().is_some_and(ForClients::verifies_clients);
-    access::warn_of_open_ports(&settings, users.is_some() || verifies_clients);
+    let logins = access::logins(&all, &settings, tls.as_ref())?;
     start::check_loopback(&settings)?;
     let announced = all.announce_addr.as_ref().map(|text| {
         let invalid = |error| End::new(78, format_args!("--announce-addr {text}: {error}"));
@@ -173,7 +175,8 @@ fn prepare() -> Result<(Options, Settings, Surroundings, Logging), End> {
         announced: announced.transpose()?,
         cluster,
         metrics: metrics::Endpoint::of(options, InUse::new(tls.as_ref(), &settings.node.network)),
-        users,
+        logins,
+        is_insecure: all.insecure.unwrap_or(false),
         tls,
         max_memory: all.max_memory,
     };
@@ -365,6 +368,7 @@ async fn serve(
         .with_disk(disk)
         .with_metrics(counters)
         .with_cluster(surroundings.cluster)
+        .with_insecure(surroundings.is_insecure)
         .with_answer_time(settings.node.replica.request_timeout + ANSWER_GRACE);
     let server = match host {
         Some(host) => server.with_switchable_host(host, start::shard_logs(settings)),
@@ -384,8 +388,8 @@ async fn serve(
         Some(address) => server.with_announced_address(address),
         None => server,
     };
-    let server = match surroundings.users {
-        Some(users) => server.with_users(users),
+    let server = match surroundings.logins {
+        Some(logins) => server.with_users(logins.users),
         None => server,
     };
     let server = match surroundings.tls {

@@ -76,6 +76,10 @@ fn refuse<const N: usize>(files: [Option<&Path>; N]) -> Result<(), End> {
     if files.iter().all(Option::is_none) {
         return Ok(());
     }
+    Err(unsupported())
+}
+
+pub(crate) fn unsupported() -> End {
     let why = "TLS: this program was built without it; build quorate-kv with its feature 'tls'";
-    Err(End::new(78, why))
+    End::new(78, why)
 }

@@ -75,3 +75,38 @@ async fn a_member_in_memory_gets_no_host() {
     let started = start_with_host(NodeConfig::in_memory(ClusterId(1), ID)).await;
     assert!(matches!(started, Err(HostError::Unsupported(_))));
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
+async fn a_server_without_users_refuses_other_machines_unless_it_is_insecure() {
+    use quorate_fixtures::namespaces::{self, OWN_IP};
+    use tokio::io::{AsyncBufReadExt, BufReader};
+
+    let test = "embedded::a_server_without_users_refuses_other_machines_unless_it_is_insecure";
+    if !namespaces::enter(test, 0) {
+        return;
+    }
+    let node = Member::alone().await.node;
+    let serve = async |is_insecure| {
+        let config = ServerConfig {
+            policy: "raft/push/quorum/linearizable/memory".parse().unwrap(),
+            limits: Limits::default(),
+            allow_faults: false,
+        };
+        let server = Server::bind("0.0.0.0:0", config).await.unwrap();
+        Member::serve_with(server.with_insecure(is_insecure), node.clone())
+    };
+
+    let mut member = serve(false).await;
+    member.address.set_ip([127, 0, 0, 1].into());
+    assert_eq!(member.ask("PING").await, "+PONG\r\n");
+    let stream = tokio::net::TcpStream::connect((OWN_IP, member.address.port())).await;
+    let mut lines = BufReader::new(stream.unwrap()).lines();
+    let answer = tokio::time::timeout(Duration::from_secs(20), lines.next_line()).await;
+    assert!(answer.unwrap().unwrap().unwrap().starts_with("-DENIED"));
+
+    let mut member = serve(true).await;
+    member.address.set_ip(OWN_IP.parse().unwrap());
+    assert_eq!(member.ask("PING").await, "+PONG\r\n");
+}

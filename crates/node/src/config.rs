@@ -19,7 +19,8 @@ pub struct NodeConfig {
     pub cluster: ClusterId,
     /// Id of this member, not 0.
     pub id: NodeId,
-    /// Network for the connections between members. Default: TCP.
+    /// Network for the connections between members. Default: TCP, which listens only on loopback.
+    /// For other addresses, make it from a `Secret`.
     pub network: Network,
     /// Address to listen on for other members, `host:port`. Port 0 picks a free port. In a
     /// [`MemoryNetwork`](quorate_transport::MemoryNetwork), any name.

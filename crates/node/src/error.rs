@@ -92,7 +92,7 @@ impl StartError {
     pub const fn exit_code(&self) -> u8 {
         match self {
             Self::Config(_)
-            | Self::Bind(BindError::Config(_))
+            | Self::Bind(BindError::Config(_) | BindError::Exposed { .. })
             | Self::Restore {
                 source: RestoreError::Config(_),
                 ..

@@ -43,7 +43,7 @@
 //! | restore any moment, from S3 or a directory | `archive` | the module `archive` |
 //! | test your program under faults, from a seed | `simulation` | the module `simulation` |
 //! | serve metrics, health checks and a page | `metrics` | `Cluster::serve_http` |
-//! | encrypt the connections | `tls` | `ClusterConfig::tls` |
+//! | run on several machines, which needs a secret | `tls` | `ClusterConfig::secret` |
 //!
 //! # Single parts
 //!
@@ -91,7 +91,7 @@ pub use quorate_placement::{
 };
 pub use quorate_raft::{Raft, RaftConfig};
 #[cfg(feature = "tls")]
-pub use quorate_transport::{ClientTls, TlsFiles};
+pub use quorate_transport::{ClientTls, Secret, TlsFiles};
 
 #[cfg(feature = "archive")]
 pub use self::cluster::archive;

@@ -9,9 +9,12 @@ use tokio::net::TcpListener;
 
 use crate::BoxFuture;
 use crate::channel::{ChannelReader, ChannelWriter, channel};
+use crate::exposure::is_exposed;
 use crate::names::Resolver;
 use crate::network::{Listener, Network};
 use crate::port::MARK_CALLS;
+#[cfg(feature = "tls")]
+use crate::tls::{Dialled, begins_with_tls};
 use crate::wire::{Wire, send};
 
 /// Side that opens a channel.
@@ -55,30 +58,31 @@ impl ChannelDialler {
         bytes_max: u32,
     ) -> BoxFuture<'a, io::Result<(ChannelReader, ChannelWriter)>> {
         Box::pin(async move {
-            let network = if let Caller::Host(network) = &self.caller {
-                network
-            } else {
-                &Network::Sockets
-            };
             self.dials += 1;
-            let mut wire = network
-                .dial(address, self.dials - 1, &mut self.resolver, limit)
-                .await?;
-            match &self.caller {
-                Caller::Client => {}
-                #[cfg(feature = "tls")]
-                Caller::TlsClient(tls) => {
-                    let stream = tls.connect(address, join(wire.read, wire.write)).await?;
-                    return Ok(channel(stream, bytes_max));
-                }
-                Caller::Host(_) => send(&mut wire.write, &MARK_CALLS).await?,
-            }
+            #[cfg_attr(not(feature = "tls"), allow(unused_mut, reason = "for TLS"))]
+            let mut wire = self.connect(address, limit).await?;
             #[cfg(feature = "tls")]
-            if let Network::Tls(tls) = network {
-                tls.dial(&mut wire, address).await?;
+            if let Caller::TlsClient(tls) = &self.caller {
+                let stream = tls.connect(address, join(wire.read, wire.write)).await?;
+                return Ok(channel(stream, bytes_max));
+            } else if let Caller::Host(Network::Tls(tls)) = &self.caller
+                && tls.dial(&mut wire, address).await? == Dialled::Declined
+            {
+                wire = self.connect(address, limit).await?;
             }
             Ok(channel(join(wire.read, wire.write), bytes_max))
         })
+    }
+
+    async fn connect(&mut self, address: &str, limit: Duration) -> io::Result<Wire> {
+        let resolver = &mut self.resolver;
+        let dials = self.dials - 1;
+        let Caller::Host(network) = &self.caller else {
+            return Network::Sockets.dial(address, dials, resolver, limit).await;
+        };
+        let mut wire = network.dial(address, dials, resolver, limit).await?;
+        send(&mut wire.write, &MARK_CALLS).await?;
+        Ok(wire)
     }
 }
 
@@ -91,6 +95,14 @@ impl ClientListener {
         let listener = Network::Sockets.listen(address).await?;
         let socket: SocketAddr = listener.address()?.parse().map_err(io::Error::other)?;
         Ok((socket.port(), Self(listener)))
+    }
+
+    /// Returns the address of this port if other machines may reach it.
+    pub fn exposed_address(&self) -> Option<String> {
+        match self.0.address() {
+            Ok(address) => is_exposed(&address).then_some(address),
+            Err(_) => Some("the port for clients".to_owned()),
+        }
     }
 
     /// Waits for the next client.
@@ -125,15 +137,18 @@ impl IncomingCall {
     /// Returns the channel of a client, encrypted with `tls`.
     #[cfg(feature = "tls")]
     pub async fn open_with(
-        self,
+        mut self,
         tls: &crate::ServerTls,
         bytes_max: u32,
     ) -> io::Result<(ChannelReader, ChannelWriter)> {
+        if tls.is_optional() && !begins_with_tls(&mut self.wire).await? {
+            return Ok(channel(join(self.wire.read, self.wire.write), bytes_max));
+        }
         let stream = tls.accept(join(self.wire.read, self.wire.write)).await?;
         Ok(channel(stream, bytes_max))
     }
 
-    /// Checks the certificate of the caller as that of a member, and returns the channel.
+    /// Checks the caller as a member is checked, and returns the channel.
     ///
     /// # Errors
     /// If the caller is gone, or is refused.

@@ -26,6 +26,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Bytes that are read or written at once.
 const CHUNK_BYTES: usize = 16 << 10;
 
+/// Error of a side without TLS that meets a side with it.
+const NEEDS_TLS: &str = "the other side uses TLS, so this side needs a key or a certificate";
+
 /// Function that returns the head and the bodies of an item. It may encode the head in the empty
 /// vector that it is given.
 type Parts<T> = for<'a> fn(&'a T, &'a mut Vec<u8>) -> (&'a [u8], &'a [Bytes]);
@@ -97,7 +100,7 @@ impl ChannelReader {
                 Err(error) => invalid(format!("the other side sends no valid frame: {error}")),
             };
             if is_tls && !self.decoder.is_inside() {
-                return Err(invalid("the other side uses TLS".to_owned()));
+                return Err(invalid(NEEDS_TLS.to_owned()));
             }
             return Err(ended);
         }

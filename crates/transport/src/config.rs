@@ -32,7 +32,7 @@ pub struct TransportConfig {
     pub incarnation: Incarnation,
     /// Start number of the process, higher than in every earlier run.
     pub life: Life,
-    /// Network for the connections. Default: TCP.
+    /// Network for the connections. Default: TCP on loopback.
     pub network: Network,
     /// Address to listen on: `host:port`, or a name in a [`MemoryNetwork`](crate::MemoryNetwork). Port 0 picks a free
     /// port.

@@ -25,6 +25,17 @@ pub enum BindError {
         /// Error of the operating system.
         source: io::Error,
     },
+    /// Other machines could reach the address, and nobody would have to prove who they are.
+    #[error(
+        "{address} is not on loopback, so it needs a secret. Without one, whoever reaches it can \
+         read and change all data. {advice}"
+    )]
+    Exposed {
+        /// Address to listen on.
+        address: String,
+        /// Settings that mend it.
+        advice: &'static str,
+    },
 }
 
 /// Error for a frame that was not sent.

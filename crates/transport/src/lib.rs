@@ -56,8 +56,9 @@
 //! - **Tests.** [`Faults`] injects faults, and [`MemoryNetwork`] replaces the sockets. With [`MemoryNetwork::direct`],
 //!   [`Transport::send`] calls the receiver's [`Sink`].
 //!
-//! The transport does not resend. By default, it does not encrypt or authenticate either: anyone who can reach the port and
-//! knows the ids is accepted. With the feature `tls`, `Network::Tls` requires a certificate on both sides.
+//! The transport does not resend. By default, it neither encrypts nor authenticates, so it listens
+//! only on loopback. With the feature `tls`, `Network::Tls` requires a secret or a certificate on
+//! both sides.
 //!
 //! `crates/transport/FORMAT.md` describes the handshake and the frames byte by byte.
 #![forbid(unsafe_code)]
@@ -78,6 +79,7 @@ mod credentials;
 mod direct_delivery;
 mod error;
 mod events;
+mod exposure;
 mod faults;
 mod frame;
 mod handshake;
@@ -90,11 +92,19 @@ mod outbox;
 mod peer;
 mod peers;
 mod port;
+#[cfg(feature = "tls")]
+mod private_file;
+#[cfg(feature = "tls")]
+mod provider;
+#[cfg(feature = "tls")]
+mod raw_keys;
 mod reader;
 mod receiving_end;
 mod refusals;
 #[cfg(feature = "tls")]
 mod reload;
+#[cfg(feature = "tls")]
+mod secret;
 mod segments;
 mod shared;
 #[cfg(feature = "turmoil")]
@@ -118,6 +128,8 @@ pub use codec::{Arrived, DecodeError, FrameDecoder, FrameError, HEADER_BYTES};
 pub use config::{ConfigError, LaneLimits, Timing, TransportConfig, VERSIONS, Versions};
 pub use error::{BindError, HandshakeError, LinkError, Refusal, SendError};
 pub use events::TransportEvent;
+#[doc(hidden)]
+pub use exposure::{is_exposed, is_loopback};
 pub use faults::{Faults, LinkFault, TrafficDirection};
 pub use frame::{ConnectionId, Frame, Lane, Received};
 pub use incoming::Incoming;
@@ -129,6 +141,8 @@ pub use peer::{ConnectionStatus, LaneStatus};
 pub use port::{Dialer, Port, PortUser};
 #[cfg(feature = "tls")]
 pub use reload::Expiry;
+#[cfg(feature = "tls")]
+pub use secret::Secret;
 #[cfg(feature = "turmoil")]
 #[doc(hidden)]
 pub use simulated::{Firewall, OpenSockets};

@@ -27,6 +27,8 @@ use crate::network::Network;
 use crate::outbox::Outbox;
 use crate::peer::Peer;
 use crate::shared::Shared;
+#[cfg(feature = "tls")]
+use crate::tls::Dialled;
 use crate::wire::{ReadHalf, Wire};
 
 /// Time without a connection after which a peer is worth a warning. A restart takes less.
@@ -215,19 +217,17 @@ async fn establish(
         kind,
     };
     let dials = peer.lane(lane).dials.load(Ordering::Relaxed);
-    let limit = timing.dial_timeout;
-    let dialled = match &shared.port {
-        Some((port, user)) => port.dial(*user, address, dials, resolver).await,
-        None => shared.network.dial(address, dials, resolver, limit).await,
-    };
+    let dialled = connect(shared, address, dials, resolver).await;
     let mut wire = dialled.map_err(|error| failed(error.kind()))?;
     peer.lane(lane).dials.fetch_add(1, Ordering::Relaxed);
     let dial = shared.dials.fetch_add(1, Ordering::Relaxed) + 1;
     let hello = Hello::new(&shared.config, peer.id, lane, dial);
     let greeting = async {
         #[cfg(feature = "tls")]
-        if let Network::Tls(tls) = &shared.network {
-            tls.dial(&mut wire, address).await?;
+        if let Network::Tls(tls) = &shared.network
+            && tls.dial(&mut wire, address).await? == Dialled::Declined
+        {
+            wire = connect(shared, address, dials, resolver).await?;
         }
         let mut stream = wire.joined();
         let config = &shared.config;
@@ -243,6 +243,19 @@ async fn establish(
         answer,
         trust,
     })
+}
+
+async fn connect(
+    shared: &Shared,
+    address: &str,
+    dials: u64,
+    resolver: &mut Resolver,
+) -> std::io::Result<Wire> {
+    let limit = shared.config.timing.dial_timeout;
+    match &shared.port {
+        Some((port, user)) => port.dial(*user, address, dials, resolver).await,
+        None => shared.network.dial(address, dials, resolver, limit).await,
+    }
 }
 
 /// Established connection. The peer sends only keepalives on it.

@@ -120,7 +120,7 @@ fn judge_loopback(
     look_up: impl Fn(&str) -> Answer,
     is_local: impl Fn(&SocketAddr) -> bool,
 ) -> Result<Option<String>, String> {
-    let is_loopback = |socket: &SocketAddr| socket.ip().is_loopback();
+    let is_loopback = |socket: &SocketAddr| crate::is_loopback(socket.ip());
     let names_loopback = |address: &str| {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         host.rsplit('.').next() == Some("localhost")

@@ -11,6 +11,8 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::BoxFuture;
+use crate::error::BindError;
+use crate::exposure::is_exposed;
 use crate::memory::MemoryNetwork;
 use crate::names::Resolver;
 use crate::wire::Wire;
@@ -18,17 +20,80 @@ use crate::wire::Wire;
 /// Network in which connections are made.
 #[derive(Clone, Debug, Default)]
 pub enum Network {
-    /// TCP. Within a simulation of `turmoil`, its sockets.
+    /// TCP, which listens only on loopback. Within a simulation of `turmoil`, its sockets.
     #[default]
     Sockets,
+    /// TCP at any address. **Whoever reaches it can pose as a member.**
+    Insecure,
     /// Pipes within this process.
     Memory(MemoryNetwork),
-    /// TCP with mutual TLS.
+    /// TCP with mutual TLS. `Network::from` makes it from a [`Secret`](crate::Secret).
     #[cfg(feature = "tls")]
     Tls(crate::PeerTls),
 }
 
+#[cfg(feature = "tls")]
+impl From<&crate::Secret> for Network {
+    fn from(secret: &crate::Secret) -> Self {
+        Self::Tls(crate::PeerTls::of_secret(secret.clone()))
+    }
+}
+
 impl Network {
+    /// Returns `true` if the members have a secret.
+    #[doc(hidden)]
+    pub const fn has_secret(&self) -> bool {
+        match self {
+            #[cfg(feature = "tls")]
+            Self::Tls(tls) => tls.has_secret(),
+            _ => false,
+        }
+    }
+
+    /// Fails if this network must not listen at `address`. Blocks on the name server, unless the
+    /// address has an IP address.
+    #[doc(hidden)]
+    pub fn check(&self, address: &str) -> Result<(), BindError> {
+        if matches!(self, Self::Sockets) && is_exposed(address) {
+            return Err(BindError::Exposed {
+                address: address.to_owned(),
+                advice: "Make the `Network` from a `Secret`, with the feature `tls`, or accept that \
+                         risk with `Network::Insecure`",
+            });
+        }
+        Ok(())
+    }
+
+    /// Opens a port for members. Returns its address, too, with the actual port.
+    pub(crate) async fn open(&self, address: &str) -> Result<(Listener, String), BindError> {
+        #[cfg(feature = "tls")]
+        crate::provider::keep_program_default();
+        let refused = |source| BindError::Listen {
+            address: address.to_owned(),
+            source,
+        };
+        let listener = self.listen(address).await.map_err(refused)?;
+        let address = listener.address().map_err(refused)?;
+        // The socket decides, because a name may have had another address at an earlier check.
+        self.check(&address)?;
+        if self.is_insecure() && is_exposed(&address) {
+            tracing::warn!(
+                address,
+                "insecure: whoever reaches this port can pose as a member"
+            );
+        }
+        Ok((listener, address))
+    }
+
+    const fn is_insecure(&self) -> bool {
+        match self {
+            Self::Insecure => true,
+            #[cfg(feature = "tls")]
+            Self::Tls(tls) => tls.is_optional(),
+            Self::Sockets | Self::Memory(_) => false,
+        }
+    }
+
     pub(crate) fn listen<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Listener>> {
         Box::pin(async move {
             if let Self::Memory(network) = self {

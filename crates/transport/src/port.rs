@@ -5,7 +5,7 @@
 //! Other eight bytes begin a channel on which one host calls another.
 
 use std::fmt;
-use std::io::{self, Cursor};
+use std::io;
 use std::sync::{Arc, Mutex};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -91,16 +91,12 @@ impl Port {
     /// [`BindError`].
     pub async fn open(config: TransportConfig, dialer: Option<Dialer>) -> Result<Self, BindError> {
         config.check()?;
-        let refused = |source| BindError::Listen {
-            address: config.listen.clone(),
-            source,
+        let (listener, address) = if dialer.is_none() {
+            let (listener, address) = config.network.open(&config.listen).await?;
+            (Some(listener), address)
+        } else {
+            (None, config.listen.clone())
         };
-        let (mut listener, mut address) = (None, config.listen.clone());
-        if dialer.is_none() {
-            let bound = config.network.listen(&address).await.map_err(refused)?;
-            address = bound.address().map_err(refused)?;
-            listener = Some(bound);
-        }
         let shared = Arc::new(Shared {
             address,
             dialer,
@@ -240,7 +236,7 @@ impl Shared {
             }
             (mark == MARK_LOGS).then_some(PortUser::Logs)?
         } else {
-            wire.read = Box::new(Cursor::new([mark[0]]).chain(wire.read));
+            wire.unread(mark[0]);
             PortUser::Node
         };
         lock(&self.users)[user as usize]

@@ -11,7 +11,7 @@ use crate::sync::lock;
 use crate::tls::{TlsError, TlsFiles, check_dates, first_expiry};
 
 /// First expiry among the certificates in use, in seconds since 1970.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Expiry {
     /// Expiry of the certificate of this side, or of an intermediate authority.
@@ -21,10 +21,12 @@ pub struct Expiry {
 }
 
 /// Files of one side of a connection.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Sources {
     pub(crate) own: Option<TlsFiles>,
     pub(crate) authorities: Option<PathBuf>,
+    /// File with a secret or a key for clients, in place of both.
+    secret: Option<PathBuf>,
 }
 
 /// Size, inode (zero on Windows) and time of the last change of each file.
@@ -55,7 +57,23 @@ impl<T: Clone> Reloaded<T> {
         authorities: Option<PathBuf>,
         load: Load<T>,
     ) -> Result<Arc<Self>, TlsError> {
-        let sources = Sources { own, authorities };
+        let sources = Sources {
+            own,
+            authorities,
+            secret: None,
+        };
+        Self::of(sources, load)
+    }
+
+    pub(crate) fn of_secret(file: PathBuf, load: Load<T>) -> Result<Arc<Self>, TlsError> {
+        let sources = Sources {
+            secret: Some(file),
+            ..Sources::default()
+        };
+        Self::of(sources, load)
+    }
+
+    fn of(sources: Sources, load: Load<T>) -> Result<Arc<Self>, TlsError> {
         let state = Mutex::new(sources.read(load)?);
         Ok(Arc::new(Self {
             sources,
@@ -90,15 +108,14 @@ impl<T: Clone> Reloaded<T> {
             // The value and the expiry may come from different files.
             _ if sources.stamps() != stamps => {}
             Ok(loaded) => {
-                let cert = sources
-                    .cert()
-                    .map(|cert| tracing::field::display(cert.display()));
-                tracing::info!(cert, "certificates were read again");
+                let file = sources.cert().or(sources.secret.as_deref());
+                let file = file.map(|file| tracing::field::display(file.display()));
+                tracing::info!(file, "the files for TLS were read again");
                 *state = loaded;
             }
             Err(error) if state.refusal.as_ref() == Some(&error) => {}
             Err(error) => {
-                tracing::error!(%error, "the former certificates stay in use");
+                tracing::error!(%error, "the former files for TLS stay in use");
                 state.refusal = Some(error);
             }
         }
@@ -106,6 +123,10 @@ impl<T: Clone> Reloaded<T> {
 }
 
 impl Sources {
+    pub(crate) fn secret(&self) -> &Path {
+        self.secret.as_ref().expect("it was opened with a secret")
+    }
+
     fn cert(&self) -> Option<&Path> {
         self.own.as_ref().map(|files| &*files.cert)
     }
@@ -133,6 +154,9 @@ impl Sources {
             return Some((data.len(), 0, data.last_write_time().into()));
         };
         let own = self.own.iter().flat_map(|files| [&files.cert, &files.key]);
-        own.chain(&self.authorities).map(stamp).collect()
+        own.chain(&self.authorities)
+            .chain(&self.secret)
+            .map(stamp)
+            .collect()
     }
 }

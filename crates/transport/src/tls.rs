@@ -1,4 +1,5 @@
-//! TLS: certificates from files, which are read again when they change, and connections that are encrypted with them.
+//! TLS: connections that are encrypted with a secret or with certificates, and the files of those
+//! certificates.
 
 use std::fmt;
 use std::io::{self, ErrorKind};
@@ -9,11 +10,11 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::io::{
-    AsyncRead, AsyncWrite, AsyncWriteExt, BufReader, ReadBuf, copy, empty, join, sink, split,
+    AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, ReadBuf, copy, empty, join,
+    sink, split,
 };
 use tokio::time::timeout;
 use tokio_rustls::rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
@@ -21,13 +22,17 @@ use tokio_rustls::rustls::server::{
     NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier,
 };
 use tokio_rustls::rustls::{
-    CertificateError, ClientConfig, Error, InvalidMessage, RootCertStore, ServerConfig,
+    AlertDescription, CertificateError, ClientConfig, Error, InvalidMessage, PeerIncompatible,
+    RootCertStore, ServerConfig,
 };
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::client_tls::server_name;
+use crate::provider::provider;
+use crate::raw_keys::Dialling;
 use crate::reload::{Expiry, Reloaded, Sources};
+use crate::secret::Secret;
 use crate::wire::Wire;
 
 /// Size of the buffer for encrypted data, in bytes. It holds several records, so that a read of the socket is worth it.
@@ -35,6 +40,9 @@ const BUFFER_BYTES: usize = 64 * 1024;
 
 /// Time that a rejected peer has to read the reason.
 const REASON_MAX: Duration = Duration::from_millis(500);
+
+/// First byte of a connection with TLS.
+const HANDSHAKE_RECORD: u8 = 22;
 
 /// Paths of PEM files.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +53,7 @@ pub struct TlsFiles {
     pub key: PathBuf,
 }
 
-/// Error for certificates that cannot be used.
+/// Error for a secret or a certificate that cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {why}", file.display())]
 pub struct TlsError {
@@ -56,7 +64,7 @@ pub struct TlsError {
 }
 
 impl TlsError {
-    fn new(file: &Path, why: impl fmt::Display) -> Self {
+    pub(crate) fn new(file: &Path, why: impl fmt::Display) -> Self {
         let (file, why) = (file.to_owned(), why.to_string());
         Self { file, why }
     }
@@ -64,16 +72,54 @@ impl TlsError {
 
 /// Mutual TLS between members, for [`Network::Tls`](crate::Network::Tls).
 ///
-/// Both sides show a certificate that an authority of the cluster has signed. The files are read again at the first
-/// handshake after they have changed.
-#[derive(Clone)]
-pub struct PeerTls(Arc<Reloaded<PeerConfigs>>);
+/// Both sides have the [`Secret`] of the cluster, or show a certificate that one of its authorities
+/// has signed. The files are read again at the first handshake after they have changed.
+#[derive(Clone, Debug)]
+pub struct PeerTls(Trust<PeerConfigs>);
 
-/// TLS for clients of a server.
+/// TLS for clients of a server. `ServerTls::from` makes it from a [`Secret`], for clients that have
+/// its key.
 ///
 /// The files are read again at the first handshake after they have changed.
+#[derive(Clone, Debug)]
+pub struct ServerTls(Trust<Arc<ServerConfig>>);
+
+/// Source of the settings of a port.
 #[derive(Clone)]
-pub struct ServerTls(Arc<Reloaded<Arc<ServerConfig>>>);
+enum Trust<T> {
+    Certificates(Arc<Reloaded<T>>),
+    Secret(Secret),
+}
+
+impl<T: Clone> Trust<T> {
+    fn expiry(&self) -> Expiry {
+        match self {
+            Self::Certificates(files) => files.expiry(),
+            Self::Secret(_) => Expiry::default(),
+        }
+    }
+
+    const fn is_optional(&self) -> bool {
+        matches!(self, Self::Secret(secret) if secret.is_optional)
+    }
+}
+
+impl<T> fmt::Debug for Trust<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Certificates(files) => files.sources.fmt(f),
+            Self::Secret(secret) => secret.fmt(f),
+        }
+    }
+}
+
+/// Outcome of a dial that has not failed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Dialled {
+    Encrypted,
+    /// The peer has no TLS, and needs none. The caller has to connect again, without it.
+    Declined,
+}
 
 #[derive(Clone)]
 struct PeerConfigs {
@@ -108,7 +154,21 @@ impl PeerTls {
                 authorities: roots,
             })
         };
-        Reloaded::open(Some(files), Some(authorities), load).map(Self)
+        let files = Reloaded::open(Some(files), Some(authorities), load)?;
+        Ok(Self(Trust::Certificates(files)))
+    }
+
+    pub(crate) const fn of_secret(secret: Secret) -> Self {
+        Self(Trust::Secret(secret))
+    }
+
+    pub(crate) const fn has_secret(&self) -> bool {
+        matches!(self.0, Trust::Secret(_))
+    }
+
+    /// Returns `true` if peers without TLS are accepted, too.
+    pub(crate) const fn is_optional(&self) -> bool {
+        self.0.is_optional()
     }
 
     /// Returns the expiry of the certificates in use. Blocks on the disk.
@@ -116,20 +176,37 @@ impl PeerTls {
         self.0.expiry()
     }
 
-    /// Encrypts a connection that this member has dialled. The certificate of the peer must be valid for the host in
-    /// `address`.
-    pub(crate) async fn dial(&self, wire: &mut Wire, address: &str) -> Result<(), TlsFailure> {
-        let name = server_name(address).map_err(TlsFailure::Reason)?;
-        let connector = TlsConnector::from(self.0.current().dial);
-        let stream = connector.connect(name, take(wire)).await?;
-        put(wire, stream);
-        Ok(())
+    /// Encrypts a connection that this member has dialled. A certificate of the peer must be valid for
+    /// the host in `address`.
+    pub(crate) async fn dial(&self, wire: &mut Wire, address: &str) -> Result<Dialled, TlsFailure> {
+        let Dialling { config, name } = match &self.0 {
+            Trust::Certificates(files) => Dialling {
+                config: files.current().dial,
+                name: server_name(address).map_err(TlsFailure::Reason)?,
+            },
+            Trust::Secret(secret) => secret.keys().as_host.clone(),
+        };
+        match TlsConnector::from(config).connect(name, take(wire)).await {
+            Ok(stream) => put(wire, stream),
+            Err(error) if self.is_optional() && lacks_tls(&error) => return Ok(Dialled::Declined),
+            Err(error) => return Err(error.into()),
+        }
+        Ok(Dialled::Encrypted)
     }
 
     /// Encrypts a connection that a peer has dialled.
     pub(crate) async fn accept(&self, wire: &mut Wire) -> Result<(), TlsFailure> {
-        let configs = self.0.current();
-        let acceptor = TlsAcceptor::from(configs.accept);
+        if self.is_optional() && !begins_with_tls(wire).await? {
+            return Ok(());
+        }
+        let (config, authorities) = match &self.0 {
+            Trust::Certificates(files) => {
+                let configs = files.current();
+                (configs.accept, Some(configs.authorities))
+            }
+            Trust::Secret(secret) => (Arc::clone(&secret.keys().for_hosts), None),
+        };
+        let acceptor = TlsAcceptor::from(config);
         let stream = match acceptor.accept(take(wire)).into_fallible().await {
             Ok(stream) => stream,
             Err((error, mut stream)) => {
@@ -140,10 +217,18 @@ impl PeerTls {
             }
         };
         // The certificate of a client must not open the port for members, even if the same authority has signed it.
-        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        check(chain, &configs.authorities).map_err(|error| TlsFailure::Reason(explain(&error)))?;
+        if let Some(authorities) = authorities {
+            let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+            check(chain, &authorities).map_err(|error| TlsFailure::Reason(explain(&error)))?;
+        }
         put(wire, stream);
         Ok(())
+    }
+}
+
+impl From<&Secret> for ServerTls {
+    fn from(secret: &Secret) -> Self {
+        Self(Trust::Secret(secret.clone()))
     }
 }
 
@@ -170,7 +255,8 @@ impl ServerTls {
             };
             own.server(files, verifier)
         };
-        Reloaded::open(Some(files), authorities, load).map(Self)
+        let files = Reloaded::open(Some(files), authorities, load)?;
+        Ok(Self(Trust::Certificates(files)))
     }
 
     /// Returns the expiry of the certificates in use. Blocks on the disk.
@@ -178,9 +264,18 @@ impl ServerTls {
         self.0.expiry()
     }
 
-    /// Returns `true` if clients must show a certificate.
+    /// Returns `true` if clients must show a certificate or a key.
     pub fn verifies_clients(&self) -> bool {
-        self.0.sources.authorities.is_some()
+        match &self.0 {
+            Trust::Certificates(files) => files.sources.authorities.is_some(),
+            Trust::Secret(secret) => !secret.is_optional,
+        }
+    }
+
+    /// Returns `true` if clients without TLS are to be accepted, too.
+    #[doc(hidden)]
+    pub const fn is_optional(&self) -> bool {
+        self.0.is_optional()
     }
 
     /// Encrypts a connection of a client.
@@ -191,7 +286,11 @@ impl ServerTls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        TlsAcceptor::from(self.0.current()).accept(stream).await
+        let config = match &self.0 {
+            Trust::Certificates(files) => files.current(),
+            Trust::Secret(secret) => Arc::clone(&secret.keys().for_clients),
+        };
+        TlsAcceptor::from(config).accept(stream).await
     }
 }
 
@@ -217,16 +316,26 @@ pub fn client_config(
     ))
 }
 
-impl fmt::Debug for PeerTls {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("PeerTls").field(&self.0.sources).finish()
-    }
+/// Waits for the first byte of a caller, and leaves it unread. Neither a handshake nor a channel
+/// begins as TLS does.
+pub(crate) async fn begins_with_tls(wire: &mut Wire) -> io::Result<bool> {
+    let first = wire.read.read_u8().await?;
+    wire.unread(first);
+    Ok(first == HANDSHAKE_RECORD)
 }
 
-impl fmt::Debug for ServerTls {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("ServerTls").field(&self.0.sources).finish()
-    }
+/// Returns `true` if a peer has answered a handshake with other bytes, or has closed the connection,
+/// as a program without the feature `tls` does. A peer with another secret has to stay an error.
+fn lacks_tls(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+    matches!(cause, None | Some(Error::InvalidMessage(_)))
+}
+
+/// Turns off the resumption of sessions, which would skip the check of the caller.
+pub(crate) fn without_resumption(mut config: ServerConfig) -> Arc<ServerConfig> {
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Arc::new(config)
 }
 
 /// Fails if the certificate in a file has expired, or is not valid yet.
@@ -306,11 +415,8 @@ impl Identity {
             .expect("ring supports them");
         let builder = builder.with_client_cert_verifier(verifier);
         let config = builder.with_single_cert(self.chain.clone(), self.key.clone_key());
-        let mut config = config.map_err(|error| TlsError::new(&files.key, explain(&error)))?;
-        // A resumed session would skip the check of the certificate.
-        config.session_storage = Arc::new(NoServerSessionStorage {});
-        config.send_tls13_tickets = 0;
-        Ok(Arc::new(config))
+        let config = config.map_err(|error| TlsError::new(&files.key, explain(&error)))?;
+        Ok(without_resumption(config))
     }
 
     fn client(
@@ -328,14 +434,6 @@ impl Identity {
         config.resumption = Resumption::disabled();
         Ok(Arc::new(config))
     }
-}
-
-#[allow(
-    deprecated,
-    reason = "it lacks post-quantum algorithms; the one that has them needs minutes to build"
-)]
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
 }
 
 /// Checks that one of the `authorities` has signed the certificate, for use by a server, and that it is valid today.
@@ -402,6 +500,17 @@ fn explain(error: &Error) -> String {
         Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         ) => "none of the authorities has signed the certificate".to_owned(),
+        // Only the check of raw keys causes these two.
+        Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure) => {
+            "the other side has another secret, or a key that is not for this port".to_owned()
+        }
+        Error::AlertReceived(AlertDescription::AccessDenied) => {
+            "the other side refuses: it has another secret, or this key is not for that port"
+                .to_owned()
+        }
+        Error::PeerIncompatible(PeerIncompatible::IncorrectCertificateTypeExtension) => {
+            "one side has a secret, and the other has certificates".to_owned()
+        }
         Error::InconsistentKeys(_) => "the key does not belong to the certificate".to_owned(),
         Error::NoCertificatesPresented => "the other side shows no certificate".to_owned(),
         Error::AlertReceived(alert) => {

@@ -85,19 +85,11 @@ impl Transport {
     ) -> BoxFuture<'static, Result<Self, BindError>> {
         Box::pin(async move {
             config.check()?;
-            let refused = |source| BindError::Listen {
-                address: config.listen.clone(),
-                source,
+            let (listener, address) = match &port {
+                Some((port, user)) => (port.listener(*user), port.address().to_owned()),
+                None => config.network.open(&config.listen).await?,
             };
-            let listener = match &port {
-                Some((port, user)) => port.listener(*user),
-                None => config
-                    .network
-                    .listen(&config.listen)
-                    .await
-                    .map_err(refused)?,
-            };
-            let address: Arc<str> = listener.address().map_err(refused)?.into();
+            let address: Arc<str> = address.into();
             let peers = config.peers.clone();
             if config.advertise.is_empty() {
                 address.as_ref().clone_into(&mut config.advertise);

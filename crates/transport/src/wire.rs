@@ -1,9 +1,9 @@
 //! A connection as two byte streams.
 
-use std::io;
+use std::io::{self, Cursor};
 use std::sync::Arc;
 
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, empty};
 use tokio::net::TcpStream;
 
 use crate::direct_delivery::DirectDelivery;
@@ -43,6 +43,12 @@ impl Wire {
             remote: remote.to_owned(),
             direct_delivery: None,
         }
+    }
+
+    /// Puts a byte back that was read.
+    pub(crate) fn unread(&mut self, byte: u8) {
+        let rest = std::mem::replace(&mut self.read, Box::new(empty()));
+        self.read = Box::new(Cursor::new([byte]).chain(rest));
     }
 
     /// Joins both halves for the handshake.

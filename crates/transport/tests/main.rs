@@ -13,6 +13,8 @@ mod hostile;
 mod lanes;
 mod links;
 mod restarts;
+#[cfg(feature = "tls")]
+mod secret;
 mod strangers;
 #[cfg(feature = "tls")]
 mod tls;

@@ -26,7 +26,7 @@ fn member(authority: &Authority, id: u64) -> TransportConfig {
     with(id, Network::Tls(open(authority, &files).unwrap()))
 }
 
-fn with(id: u64, network: Network) -> TransportConfig {
+pub(crate) fn with(id: u64, network: Network) -> TransportConfig {
     TransportConfig {
         network,
         ..config(id)
@@ -36,7 +36,7 @@ fn with(id: u64, network: Network) -> TransportConfig {
 fn any(_: &mut CertificateParams) {}
 
 /// Waits until the last attempt in one direction has failed because of TLS, with a reason that contains `why`.
-async fn refused(transport: &Transport, why: &str) {
+pub(crate) async fn refused(transport: &Transport, why: &str) {
     let said = || {
         let links = transport.links();
         links.iter().any(|link| match &link.outgoing.last_error {

@@ -48,7 +48,7 @@ fn code(seed: u32) -> Vec<Step> {
     const DOCS: &str = "doc --workspace --no-deps --lib --bin xtask --bin *-lab --example counter";
     // `--all-targets` would leave out the benchmarks that run only by name.
     const CLIPPY: &str = "clippy --workspace --lib --bins --tests --examples --bench * \
-        -F quorate-benches/archive,quorate-benches/sqlite,quorate-benches/counts,quorate-netsim/program --";
+        -F quorate-benches/archive,quorate-benches/sqlite,quorate-benches/tls,quorate-benches/counts,quorate-netsim/program --";
     // Each version of Rust has lints of its own. A user with another one only sees them.
     let linted = needs::CLIPPY
         .probe()

@@ -188,7 +188,9 @@ impl Layout {
             command = Command::new("ip");
             command
                 .args(["netns", "exec", &namespace(id)])
-                .arg(&self.binary);
+                .arg(&self.binary)
+                // No packet leaves these namespaces, and the other systems run without TLS, too.
+                .arg("--insecure");
         }
         command
             .args(["--cluster", "1", "--id", &id.to_string()])

@@ -127,6 +127,7 @@ impl Session {
             | Command::Spans { .. }
             | Command::Rescue(_)
             | Command::Verify(_)
+            | Command::Secret { .. }
             | Command::Completions { .. } => {
                 Err(other_release(&"It leaves that command to the console"))
             }

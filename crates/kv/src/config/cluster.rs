@@ -112,7 +112,8 @@ impl ProcessOptions {
             address: node.advertise.clone(),
             zone: self.zone.clone().unwrap_or_default(),
             name: self.cluster_name.clone(),
-            has_certificates: self.member.peer_tls_cert.is_some(),
+            has_certificates: self.member.peer_tls_cert.is_some()
+                || (self.secret.is_some() && self.insecure != Some(true)),
             replace_after: self
                 .replace_after_ms
                 .map_or(default.replace_after, Duration::from_millis),

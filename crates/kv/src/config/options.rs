@@ -29,7 +29,7 @@ use super::settings::absurd;
     name = "quorate-kv",
     version,
     rename_all = "kebab-case",
-    after_help = "Other commands: quorate-kv status, ok-to-stop, backup, restore, load, recover, password. Each explains itself with --help."
+    after_help = "Other commands: quorate-kv status, ok-to-stop, backup, restore, load, recover, secret, password. Each explains itself with --help."
 )]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Options {
@@ -128,7 +128,7 @@ pub struct Options {
     #[arg(long, env = "QUORATE_ALLOW_FAULTS", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub allow_faults: Option<bool>,
     /// File with the passwords of clients. Each line has a name, a right (read, write or admin), and the hash that
-    /// `quorate-kv password` prints [default: no passwords]
+    /// `quorate-kv password` prints [default: none on loopback, and elsewhere the password of --secret]
     #[arg(long, env = "QUORATE_USERS", value_name = "FILE")]
     pub users: Option<PathBuf>,
     /// Encrypt connections of clients with this certificate (PEM, followed by those of intermediate authorities)
@@ -140,7 +140,7 @@ pub struct Options {
     /// Require a certificate from clients, signed by one of these authorities [default: none]
     #[arg(long, env = "QUORATE_TLS_CA", value_name = "FILE")]
     pub tls_ca: Option<PathBuf>,
-    /// Encrypt connections between members. This certificate proves that the member belongs to the cluster
+    /// Encrypt connections between members with this certificate, in place of --secret
     #[arg(long, env = "QUORATE_PEER_TLS_CERT", value_name = "FILE")]
     pub peer_tls_cert: Option<PathBuf>,
     /// Private key of --peer-tls-cert
@@ -168,6 +168,14 @@ pub struct ProcessOptions {
     /// Settings of the member.
     #[command(flatten)]
     pub member: Options,
+    /// File with the secret of all hosts, from `quorate-kv secret`. It encrypts and guards the port for members, and gives a port
+    /// for clients off loopback its password. Needed off loopback
+    #[arg(long, env = "QUORATE_SECRET", value_name = "FILE")]
+    pub secret: Option<PathBuf>,
+    /// Admit members and clients without a secret: whoever reaches a port can read and change all data. With --secret, it lets a
+    /// running cluster get one. It weakens neither --users nor certificates [default: false]
+    #[arg(long, env = "QUORATE_INSECURE", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    pub insecure: Option<bool>,
     /// Limit for the resident memory of the process. Writes that add data are refused once only --budget-bytes, or an eighth, is
     /// left. At least twice that budget, whose default becomes a quarter of this, from 160 MiB to 1 GiB. Only on Linux [default: no limit]
     #[arg(long, env = "QUORATE_MAX_MEMORY", value_name = "BYTES")]
@@ -192,7 +200,7 @@ pub struct ProcessOptions {
     /// Group of hosts that can fail together. The copies of a shard go to as many zones as possible [default: one for all]
     #[arg(long, env = "QUORATE_ZONE", value_name = "NAME")]
     pub zone: Option<String>,
-    /// Let hosts without certificates join by themselves if they have this name. It prevents mistakes, and is no secret
+    /// Let hosts without a secret or certificates join by themselves if they have this name. It prevents mistakes, and is no secret
     #[arg(long, env = "QUORATE_CLUSTER_NAME", value_name = "NAME")]
     pub cluster_name: Option<String>,
     /// Time after which a cluster that manages itself replaces the copies of a silent host, in ms [default: 300000]
@@ -277,6 +285,8 @@ impl ProcessOptions {
         match Self::from_toml(&text) {
             Ok(other) => Ok(Self {
                 member: self.member.or(other.member),
+                secret: self.secret.or(other.secret),
+                insecure: self.insecure.or(other.insecure),
                 max_memory: self.max_memory.or(other.max_memory),
                 announce_addr: self.announce_addr.or(other.announce_addr),
                 seeds: self.seeds.or(other.seeds),
@@ -299,6 +309,8 @@ impl ProcessOptions {
     fn from_toml(text: &str) -> Result<Self, toml::de::Error> {
         let mut table = DeTable::parse(text)?;
         Ok(Self {
+            secret: take(&mut table, "secret")?,
+            insecure: take(&mut table, "insecure")?,
             max_memory: take(&mut table, "max-memory")?,
             announce_addr: take(&mut table, "announce-addr")?,
             seeds: take(&mut table, "seeds")?,
@@ -503,7 +515,7 @@ mod tests {
             }
             count += 1;
         }
-        assert_eq!(count, 48);
+        assert_eq!(count, 50);
     }
 
     #[test]

@@ -78,6 +78,7 @@ use quorate_node::tasks::boxed;
 use quorate_node::{Host, LogConfig, Node};
 use quorate_placement::MemberReport;
 use quorate_placement::Opening;
+use quorate_transport::is_loopback;
 use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -114,6 +115,7 @@ pub struct Server {
     disk: SyncDelay,
     users: Option<Users>,
     tls: Option<ServerTls>,
+    is_insecure: bool,
     metrics: ServerMetrics,
     unread_max: Duration,
     answer_max: Duration,
@@ -150,6 +152,9 @@ const KEEPALIVE_EVERY: Duration = Duration::from_secs(10);
 const KEEPALIVE_TRIES: u32 = 6;
 /// Number of threads that answer slow reads at the same time.
 const SLOW_READS_MAX: usize = 4;
+const CROWDED: &str = "-ERR max number of clients reached\r\n";
+/// Answer to a client on another machine, with the first word that Redis has for that.
+const DENIED: &str = "-DENIED this server has no users, so it serves only its own machine\r\n";
 
 impl Server {
     /// Listens at `host:port`. Port 0 takes a free one.
@@ -164,6 +169,7 @@ impl Server {
             disk: SyncDelay::default(),
             users: None,
             tls: None,
+            is_insecure: false,
             metrics: ServerMetrics::default(),
             unread_max: UNREAD_MAX,
             answer_max: ANSWER_MAX,
@@ -232,7 +238,17 @@ impl Server {
         Self { disk, ..self }
     }
 
-    /// Asks clients for the password of one of these users. Without them, every client may do everything.
+    /// Serves clients on other machines although it asks for neither a password nor a certificate.
+    /// **Whoever reaches the port can then read and change all data.** Default: `false`.
+    pub fn with_insecure(self, is_insecure: bool) -> Self {
+        Self {
+            is_insecure,
+            ..self
+        }
+    }
+
+    /// Asks clients for the password of one of these users. Without them, clients on this machine
+    /// may do everything, and others are refused unless they have to show a certificate.
     pub fn with_users(self, users: Users) -> Self {
         let users = Some(users);
         Self { users, ..self }
@@ -346,6 +362,8 @@ impl Server {
             evaluator,
             ..
         } = &router.first;
+        let checks_clients =
+            self.users.is_some() || self.tls.as_ref().is_some_and(ServerTls::verifies_clients);
         let shared = Arc::new(Shared {
             metrics: self.metrics,
             large_requests: Budget::new(self.config.limits.large_requests_bytes_max),
@@ -358,6 +376,7 @@ impl Server {
             unread_max: self.unread_max,
             answer_max: self.answer_max,
             users: self.users,
+            is_local_only: !checks_clients && !self.is_insecure,
             memory_max: self.memory_max,
         });
         tokio::select! {
@@ -409,9 +428,10 @@ async fn take_all<M: Member>(
             },
         };
         last_id += 1;
-        if connections.len() >= connections_max {
+        let is_denied = shared.is_local_only && !is_loopback(address.ip());
+        if is_denied || connections.len() >= connections_max {
             if tls.is_none() {
-                refuse(&stream);
+                refuse(&stream, if is_denied { DENIED } else { CROWDED });
             }
             continue;
         }
@@ -451,8 +471,8 @@ fn keep_alive(stream: &TcpStream) -> io::Result<()> {
 }
 
 /// Rejects a client with the reason. So short an answer fits into the buffer of any new socket.
-fn refuse(stream: &TcpStream) {
-    let _ = stream.try_write(b"-ERR max number of clients reached\r\n");
+fn refuse(stream: &TcpStream, reason: &str) {
+    let _ = stream.try_write(reason.as_bytes());
 }
 
 /// Logs a failed handshake. Port scans and health checks connect and say nothing, so these are no warnings.

@@ -21,6 +21,9 @@ pub(super) struct Login {
     /// User: a backup or a restore needs the right `admin`, a load `write`, a status `read`. The variable `REDISCLI_AUTH` holds the password
     #[arg(long, value_name = "NAME", default_value = "default")]
     user: String,
+    /// Log in with the password of the secret in this file, unless `REDISCLI_AUTH` is set
+    #[arg(long, env = "QUORATE_SECRET", value_name = "FILE")]
+    secret: Option<PathBuf>,
     /// Encrypt the connection, and accept only a member whose certificate one of these authorities has signed
     #[arg(long, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
@@ -33,17 +36,26 @@ pub(super) struct Login {
 }
 
 impl Login {
-    /// Reads the certificates.
+    /// Reads the password and the certificates.
     pub(super) fn open(self) -> Result<Connector, End> {
         let tls = ToServer::open(self.tls_ca.as_deref(), self.tls_cert.zip(self.tls_key))?;
-        let user = self.user;
-        Ok(Connector { user, tls })
+        let password = match (std::env::var("REDISCLI_AUTH"), &self.secret) {
+            (Ok(password), _) => Some(password),
+            (Err(_), Some(file)) => Some(crate::secret::passwords(file)?.remove(0)),
+            (Err(_), None) => None,
+        };
+        Ok(Connector {
+            user: self.user,
+            password,
+            tls,
+        })
     }
 }
 
 /// Source of connections to members.
 pub(super) struct Connector {
     user: String,
+    password: Option<String>,
     tls: Option<ToServer>,
 }
 
@@ -66,8 +78,8 @@ impl Connector {
             received: BytesMut::new(),
         };
         client.set_timeout(timeout)?;
-        if let Ok(password) = std::env::var("REDISCLI_AUTH") {
-            client.ask(&["AUTH", &self.user, &password])?;
+        if let Some(password) = &self.password {
+            client.ask(&["AUTH", &self.user, password])?;
         }
         Ok(client)
     }

@@ -27,6 +27,7 @@ mod stopped_host;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
+use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use clap::Parser;
@@ -51,6 +52,7 @@ pub(crate) fn run() -> Option<Result<(), End>> {
         "ok-to-stop" => ok_to_stop::run(words()),
         "password" => password(words()),
         "recover" => recover::run(words()),
+        "secret" => secret(words()),
         "status" => status::run(words()),
         _ => return None,
     };
@@ -74,6 +76,22 @@ fn print(text: std::fmt::Arguments<'_>) {
     {
         let _ = OUTPUT_ERROR.set(error);
     }
+}
+
+/// Print a new secret for --secret. A file that takes the output becomes private.
+#[derive(Parser)]
+#[command(name = "secret")]
+struct SecretArguments {
+    /// Print the password for the clients of the secret in this file. Nobody can join with that password
+    #[arg(long, value_name = "FILE")]
+    password: Option<PathBuf>,
+}
+
+fn secret(words: impl Iterator<Item = OsString>) -> Result<(), End> {
+    let SecretArguments { password } = arguments::parse(words);
+    let line = crate::secret::to_print(password.as_deref())?;
+    say!("{line}");
+    Ok(())
 }
 
 /// Read a password from standard input and print its hash, for the file of --users.

@@ -18,6 +18,7 @@ mod metrics;
 mod output;
 mod process;
 mod routing;
+mod secret;
 mod shards;
 mod status;
 mod stopping;

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use crate::autopilot::held_by;
 use crate::cluster::Cluster;
 use crate::process::{Member, NEW, member, until};
+use crate::secret::new_secret;
 use crate::shards::rows;
 
 /// Commit of 0.1.5.
@@ -155,6 +156,63 @@ fn servers_are_updated_from_the_last_release() {
     catch_up(old, NEW);
     catch_up(NEW, old);
     update_shards_from(old);
+    add_secret_to(old);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
+fn two_rolling_restarts_give_busy_servers_a_secret() {
+    add_secret_to(NEW);
+}
+
+/// Gives members without TLS a secret under load. A member without it is refused afterwards.
+fn add_secret_to(old: &str) {
+    let cluster = Cluster::new();
+    let secret = new_secret(cluster.dir.path(), "secret");
+    let start = |program, index: usize, more: &[&str]| {
+        Member::ready(&mut cluster.founder(program, index as u64 + 1, more))
+    };
+    let mut members: Vec<_> = (0..3).map(|index| start(old, index, &[])).collect();
+    members[0].until("SET a 1\n", "+OK\r\n");
+    let load = Load::begin(&members);
+    for flags in [
+        &["--secret", &secret, "--insecure"][..],
+        &["--secret", &secret],
+    ] {
+        for index in 0..3 {
+            members.remove(index).stop();
+            members.insert(index, start(NEW, index, flags));
+            load.members.lock().unwrap()[index].clone_from(&members[index].client);
+            for member in &members {
+                member.until("SET a 1\n", "+OK\r\n");
+            }
+        }
+    }
+    assert_written(&members, &load.end());
+    members.remove(2).stop();
+    let outsider = start(NEW, 2, &[]);
+    until(|| {
+        outsider
+            .ask("QUORATE HEALTH\n")
+            .contains("the other side uses it")
+    });
+}
+
+/// Checks that all members have the writes of a load that has ended with these `counts`.
+fn assert_written(members: &[Member], counts: &[usize]) {
+    for member in members {
+        for (writer, count) in counts.iter().enumerate() {
+            let requests = (0..*count).map(|number| format!("GET {writer}-{number}\n"));
+            let requests = requests.collect::<Vec<_>>().concat();
+            let answers = member.ask(&requests);
+            let expected =
+                (0..*count).map(|number| format!("${}\r\n{number}\r\n", number.to_string().len()));
+            assert!(
+                answers == expected.collect::<Vec<_>>().concat(),
+                "writer {writer} misses acknowledged writes"
+            );
+        }
+    }
 }
 
 /// Lets a member miss entries that the two others have dropped, when it has a snapshot of its own.
@@ -223,20 +281,7 @@ fn update_from(old: &str) {
             "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n$1\r\n1\r\n",
         );
     }
-    let counts = load.end();
-    for member in &members {
-        for (writer, count) in counts.iter().enumerate() {
-            let requests = (0..*count).map(|number| format!("GET {writer}-{number}\n"));
-            let requests = requests.collect::<Vec<_>>().concat();
-            let answers = member.ask(&requests);
-            let expected =
-                (0..*count).map(|number| format!("${}\r\n{number}\r\n", number.to_string().len()));
-            assert!(
-                answers == expected.collect::<Vec<_>>().concat(),
-                "writer {writer} misses acknowledged writes"
-            );
-        }
-    }
+    assert_written(&members, &load.end());
     agree_on_a_history(&members);
 }
 

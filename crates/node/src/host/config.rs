@@ -123,7 +123,8 @@ impl HostConfig {
         self
     }
 
-    /// Sets the network, for example one with TLS. Default: TCP.
+    /// Sets the network. Default: TCP, which listens only on loopback. For other addresses, pass
+    /// `Network::from(&secret)`.
     pub fn network(mut self, network: Network) -> Self {
         self.node.network = network;
         self

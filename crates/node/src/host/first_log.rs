@@ -56,7 +56,14 @@ impl Root {
             if disk.is_none() && node.is_persistent() {
                 let dir = node.data_dir.clone();
                 let delay = config.sync_delay.clone();
-                disk = Some(blocking(move || AnyDisk::of_directory(&dir, delay)).await?);
+                let network = node.network.clone();
+                let listen = config.dialer.is_none().then(|| node.listen.clone());
+                let open = move || {
+                    // The port would refuse, too, but only after the files have changed.
+                    listen.map_or(Ok(()), |address| network.check(&address))?;
+                    Ok::<_, StartError>(AnyDisk::of_directory(&dir, delay)?)
+                };
+                disk = Some(blocking(open).await?);
             }
             let mut settings = node.settings();
             settings.repairs = config.repairs;

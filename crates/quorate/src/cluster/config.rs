@@ -13,8 +13,9 @@ use quorate_node::host::policy::{DEFAULT_TIMING, raft_config};
 use quorate_node::runtime::blocking;
 use quorate_node::{SessionConfig, StartError};
 use quorate_placement::{Catalog, HostRecord, Settings, Timing};
-use quorate_transport::{ClientListener, check_loopback};
+use quorate_transport::{ClientListener, check_loopback, is_loopback};
 
+use super::access::{self, Access};
 use super::factory::Constructors;
 use super::kind::{Kind, Kinds, LogContext};
 use super::{ClusterError, DiskMachine};
@@ -38,6 +39,7 @@ pub struct ClusterConfig {
     pub(super) port: PortConfig,
     /// Settings with which this host calls the others.
     pub(super) client: ClientConfig,
+    pub(super) access: Access,
     listen_on: Option<IpAddr>,
     #[cfg(feature = "archive")]
     pub(super) archive: Option<super::archive::Archive>,
@@ -73,6 +75,7 @@ impl ClusterConfig {
             catalog_timing: None,
             port: PortConfig::default(),
             client: ClusterClient::config::<String>([]),
+            access: Access::default(),
             listen_on: None,
             #[cfg(feature = "archive")]
             archive: None,
@@ -179,8 +182,6 @@ impl ClusterConfig {
 
     /// Sets the address for clients, `host:port`. Default: a free port beside the
     /// [address](Self::address) for hosts, which the host takes again after a restart if it can.
-    ///
-    /// Without TLS, whoever reaches it may read and write all logs.
     pub fn client_address(mut self, address: impl Into<String>) -> Self {
         self.settings.record.client_address = address.into();
         self
@@ -193,10 +194,11 @@ impl ClusterConfig {
         self
     }
 
-    /// Lets an empty host join if it has the same name, and ignores hosts with another one.
+    /// Lets an empty host join if it has the same name, and ignores hosts with another one. The
+    /// name prevents mistakes, and is no secret.
     ///
-    /// Without a name or TLS, a host waits for [`Cluster::add`](crate::Cluster::add), unless the
-    /// cluster listens only on loopback. The name prevents mistakes, and is no secret.
+    /// In an [insecure](Self::insecure) cluster off loopback, a host without the name waits for
+    /// [`Cluster::add`](crate::Cluster::add).
     pub fn cluster_name(mut self, name: impl Into<String>) -> Self {
         self.settings.cluster_name = Some(name.into());
         self
@@ -254,8 +256,30 @@ impl ClusterConfig {
         self
     }
 
-    /// Encrypts both ports with this host's certificate. Hosts and clients have to show one that
-    /// the `authorities` have signed. An empty host with such a certificate joins by itself.
+    /// Encrypts both ports with the secret that all hosts share. Clients need its
+    /// [key](crate::Secret::client_key). An empty host with the secret joins by itself.
+    ///
+    /// A host that listens off loopback needs this, [certificates](Self::tls) or
+    /// [`insecure`](Self::insecure).
+    #[cfg(feature = "tls")]
+    pub fn secret(mut self, secret: crate::Secret) -> Self {
+        self.access.secret = Some(secret);
+        self
+    }
+
+    /// Admits hosts and clients without a secret, also off loopback. **Whoever reaches a port can
+    /// then read and change all data.** Default: `false`.
+    ///
+    /// Together with `secret`, this lets a running cluster get its secret host by host. It does not
+    /// weaken certificates.
+    pub const fn insecure(mut self, is_insecure: bool) -> Self {
+        self.access.is_insecure = is_insecure;
+        self
+    }
+
+    /// Encrypts both ports with this host's certificate, in place of a [secret](Self::secret).
+    /// Hosts and clients have to show one that the `authorities` have signed. An empty host with
+    /// such a certificate joins by itself.
     ///
     /// # Errors
     /// [`TlsError`](quorate_transport::TlsError) if a file is unreadable, or the other hosts would
@@ -280,6 +304,7 @@ impl ClusterConfig {
     pub(super) async fn bind(&mut self) -> Result<ClientListener, ClusterError> {
         self.check().map_err(ClusterError::Config)?;
         self.check_loopback().await?;
+        access::apply(self)?;
         self.settings.timing = Some(self.timing);
         let former_port = self.former_client_port().await?;
         let record = &mut self.settings.record;
@@ -299,6 +324,7 @@ impl ClusterConfig {
         let (port, listener) = bound.map_err(|source| {
             StartError::Bind(quorate_transport::BindError::Listen { address, source })
         })?;
+        self.port.check(&listener).map_err(access::refusal)?;
         record.client_address = with_port(&record.client_address, port);
         self.client.members = vec![record.client_address.clone()];
         Ok(listener)
@@ -383,7 +409,7 @@ async fn bind_again(address: &str, former: Option<u16>) -> std::io::Result<(u16,
 pub(super) fn on_listening(settings: &mut Settings, socket: &str) {
     if let Ok(socket) = socket.parse::<SocketAddr>() {
         settings.record.address = with_port(&settings.record.address, socket.port());
-        settings.trusts_peers |= socket.ip().is_loopback() && settings.cluster_name.is_none();
+        settings.trusts_peers |= is_loopback(socket.ip()) && settings.cluster_name.is_none();
     }
 }
 

@@ -6,6 +6,7 @@
 //! All logs run the one state machine of `machine.rs`. Public methods are thin shells around
 //! functions that return a [`Pending`], because an `async fn` is compiled again in each program.
 
+mod access;
 mod advice;
 #[cfg(feature = "archive")]
 pub mod archive;
@@ -73,13 +74,15 @@ type Pending<'a, T> = BoxFuture<'a, Result<T, ClusterError>>;
 /// reaches any log. Calls wait for elections and moves, up to their
 /// [deadline](ClusterConfig::timeouts). `docs/library/cluster.md` has the rules and the limits.
 ///
+/// Hosts on several machines need a secret: see `ClusterConfig::secret`, with the feature `tls`.
+///
 /// Clones are cheap. Dropping the last one stops the host, as [`Cluster::shutdown`] does.
 ///
 /// ```no_run
 /// # use quorate::NodeId;
 /// # use quorate::{Cluster, ClusterConfig, LogSpec, Queryable};
 /// # async fn run<Ledger: Queryable + Default>(pay: Ledger::Command) -> Result<(), Box<dyn std::error::Error>> {
-/// let seeds = (1..).map(NodeId).zip(["10.0.0.1:7000", "10.0.0.2:7000", "10.0.0.3:7000"]);
+/// let seeds = (1..).map(NodeId).zip(["127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"]);
 /// let config = ClusterConfig::new(NodeId(1), "data", seeds).zone("a");
 /// let cluster = Cluster::start(config.machine("ledger", Ledger::default)).await?;
 /// let acme = cluster.create::<Ledger>("acme", LogSpec::default()).await?;
@@ -137,7 +140,7 @@ impl Cluster {
         let (view, views) = watch::channel(View::default());
         #[cfg(feature = "archive")]
         let archiver = archive::Archiver::of(&mut config, &views);
-        let host = Host::start(config.host).await?;
+        let host = Host::start(config.host).await.map_err(access::reword)?;
         config::on_listening(&mut config.settings, host.address());
         let (id, record) = (config.settings.id, config.settings.record.clone());
         let kinds = Arc::new(config.kinds);

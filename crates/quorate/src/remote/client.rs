@@ -32,7 +32,7 @@ pub struct ClientConfig {
     pub history: Option<HistoryId>,
     /// Timeouts of commands and reads.
     pub timeouts: SessionConfig,
-    /// Encrypts the connections. Default: none.
+    /// Key or certificates of this client, which hosts off loopback ask for. Default: none.
     #[cfg(feature = "tls")]
     pub tls: Option<quorate_transport::ClientTls>,
 }

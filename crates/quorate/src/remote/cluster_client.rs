@@ -21,7 +21,7 @@ use super::{Client, ClientConfig, ClientError, Members};
 /// ```no_run
 /// # use quorate::{ClientError, ClusterClient, Queryable};
 /// # async fn run<Ledger: Queryable>(pay: Ledger::Command) -> Result<(), ClientError> {
-/// let cluster = ClusterClient::connect("10.0.0.1:7100").await?;
+/// let cluster = ClusterClient::connect("127.0.0.1:7100").await?;
 /// cluster.log::<Ledger>("acme").await?.execute(&pay).await?;
 /// # Ok(())
 /// # }
@@ -30,7 +30,8 @@ use super::{Client, ClientConfig, ClientError, Members};
 pub struct ClusterClient(Arc<Logs>);
 
 impl ClusterClient {
-    /// Connects to the host with this address for clients, without TLS.
+    /// Connects to the host with this address for clients, without TLS. If the hosts have a secret,
+    /// put its key into [`ClientConfig`], and call [`Self::connect_with`].
     ///
     /// # Errors
     /// [`ClientError`] if it has not answered as a host of a cluster within 30 s.

@@ -14,7 +14,7 @@ use quorate_core::RequestError;
 use quorate_node::Node;
 use quorate_node::runtime::knob::Knob;
 use quorate_node::runtime::tasks::boxed;
-use quorate_transport::{ChannelReader, ChannelWriter, ClientListener, IncomingCall};
+use quorate_transport::{BindError, ChannelReader, ChannelWriter, ClientListener, IncomingCall};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
@@ -53,9 +53,33 @@ pub struct PortConfig {
     pub requests_per_second: u32,
     /// Largest number of connections. Further ones are closed at once. Default: 1,024.
     pub connections_max: usize,
-    /// Encrypts the port, and can require certificates of clients. Default: none.
+    /// Encrypts the port, and can require a key or a certificate of clients. A port off loopback
+    /// needs that. Default: none.
     #[cfg(feature = "tls")]
     pub tls: Option<quorate_transport::ServerTls>,
+    /// Lets a port off loopback do without such a check. **Whoever reaches it can then read and
+    /// change all data.** Default: `false`.
+    pub insecure: bool,
+}
+
+impl PortConfig {
+    /// Fails if other machines may reach `listener`, and nobody has chosen to let them all in.
+    pub(crate) fn check(&self, listener: &ClientListener) -> Result<(), BindError> {
+        #[cfg(feature = "tls")]
+        if let Some(tls) = &self.tls
+            && (tls.verifies_clients() || tls.is_optional())
+        {
+            return Ok(());
+        }
+        match listener.exposed_address() {
+            Some(address) if !self.insecure => Err(BindError::Exposed {
+                address,
+                advice: "Make `PortConfig::tls` from a `Secret`, with the feature `tls`, or accept \
+                         that risk with `PortConfig::insecure`",
+            }),
+            _ => Ok(()),
+        }
+    }
 }
 
 impl Default for PortConfig {
@@ -66,14 +90,14 @@ impl Default for PortConfig {
             connections_max: 1024,
             #[cfg(feature = "tls")]
             tls: None,
+            insecure: false,
         }
     }
 }
 
 /// Serves [`Client`](crate::Client)s on `listener` until the member ends or the future is dropped.
 ///
-/// Whoever can connect may read the whole state and send any command. On a network that others use,
-/// require certificates of clients.
+/// Each client that the port admits may read the whole state, and send any command.
 ///
 /// Beside `config`, these limits hold: an answer has at most 128 MiB. Waiting requests and answers
 /// take at most 256 MiB, and those of one connection 8 MiB, or two larger messages. Decoding a
@@ -81,18 +105,27 @@ impl Default for PortConfig {
 /// tagged and flattened types, which serde decodes from a buffer, only the levels count. So such a
 /// type must not contain itself without a level between, as `struct A(Option<Box<A>>)` does.
 ///
+/// # Errors
+/// [`BindError::Exposed`] at once, if `listener` is off loopback and `config` would admit anybody.
+///
 /// # Cancel safety
 /// Cancelling closes the port and its connections. Their commands may still be applied.
 pub async fn serve_clients<S: ClusterMachine>(
     node: Node<S>,
     listener: TcpListener,
     config: PortConfig,
-) {
+) -> Result<(), BindError> {
+    let listener = ClientListener::from(listener);
+    // Programs spawn this future, and may never look at its result.
+    config
+        .check(&listener)
+        .inspect_err(|error| tracing::error!(%error, "clients are not served"))?;
     let calls = Calls::new(node.clone(), Codec::plain(), &ViewThreads::default());
     tokio::select! {
         _ = node.stopped() => {}
-        () = serve(Arc::new(calls), Listener::Clients(listener.into()), config) => {}
+        () = serve(Arc::new(calls), Listener::Clients(listener), config) => {}
     }
+    Ok(())
 }
 
 /// Source of connections.

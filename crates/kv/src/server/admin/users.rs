@@ -6,7 +6,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex};
 
 use argon2::password_hash::phc::PasswordHash;
-use argon2::{Argon2, PasswordHasher, PasswordVerifier};
+use argon2::{Algorithm, Argon2, Params, PasswordHasher, PasswordVerifier, Version};
 use bytes::Bytes;
 use quorate_node::tasks::spawn_blocking;
 use tokio::sync::{OnceCell, Semaphore};
@@ -15,6 +15,9 @@ use crate::server::support::lock;
 
 /// Maximum number of simultaneous password checks. Each takes about 20 ms and 19 MiB.
 const CHECKS_MAX: usize = 2;
+
+/// User of `AUTH` without a name.
+const DEFAULT_USER: &str = "default";
 
 /// Permissions of a user. Each includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,6 +36,8 @@ pub enum Right {
 pub struct Users {
     by_name: Arc<Mutex<BTreeMap<String, Arc<User>>>>,
     permits: Arc<Semaphore>,
+    /// `true` if a client that has not logged in counts as the default user.
+    is_optional: bool,
 }
 
 #[derive(Debug)]
@@ -102,7 +107,31 @@ impl Users {
         Ok(Self {
             by_name: Arc::new(Mutex::new(users)),
             permits: Arc::new(Semaphore::new(CHECKS_MAX)),
+            is_optional: false,
         })
+    }
+
+    /// Returns the default user with all rights, and one or two `passwords` from a secret.
+    #[doc(hidden)]
+    pub fn of_secret(passwords: &[String]) -> Self {
+        // Nobody guesses 256 random bits, so a slow hash would only cost the server its time.
+        let hashes: Vec<_> = passwords.iter().map(|text| quick_hash(text)).collect();
+        let line = format!("{DEFAULT_USER} admin {}", hashes.join(" "));
+        Self::parse(&line).expect("a secret has one or two passwords")
+    }
+
+    /// Lets clients that have not logged in count as the default user.
+    #[doc(hidden)]
+    pub fn optional(self) -> Self {
+        Self {
+            is_optional: true,
+            ..self
+        }
+    }
+
+    /// Returns the user as which a client counts, after this `login` or without one.
+    pub(crate) fn name_of<'a>(&self, login: Option<&'a str>) -> Option<&'a str> {
+        login.or(self.is_optional.then_some(DEFAULT_USER))
     }
 
     /// Replaces the list by that of `new`. Clients that are logged in get the new right of their
@@ -154,20 +183,18 @@ pub fn hash_password(password: &[u8]) -> String {
         .to_string()
 }
 
+/// Returns a hash with the smallest memory and time.
+fn quick_hash(password: &str) -> String {
+    let params = Params::new(8, 1, 1, None).expect("these are the smallest");
+    let quick = Argon2::new(Algorithm::Argon2id, Version::V0x13, params);
+    let hash = quick.hash_password(password.as_bytes());
+    hash.expect("the system has random bytes").to_string()
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 mod tests {
     use super::*;
-
-    /// Returns a hash with the smallest memory and time.
-    fn quick_hash(password: &str) -> String {
-        let params = argon2::Params::new(8, 1, 1, None).unwrap();
-        let quick = Argon2::new(argon2::Algorithm::Argon2id, argon2::Version::V0x13, params);
-        quick
-            .hash_password_with_salt(password.as_bytes(), b"somesalt")
-            .unwrap()
-            .to_string()
-    }
 
     #[tokio::test]
     async fn a_hash_of_an_earlier_release_still_lets_its_user_in() {

@@ -39,7 +39,7 @@ pub struct ClusterOptions {
     pub zone: String,
     /// Name that lets hosts without certificates join by themselves.
     pub name: Option<String>,
-    /// `true` if members have to show a certificate of the cluster. Default: `false`.
+    /// `true` if members need a certificate or the secret of the cluster. Default: `false`.
     pub has_certificates: bool,
     /// Time after which the copies of a silent host are replaced. Default: five minutes.
     pub replace_after: Duration,
@@ -92,7 +92,7 @@ impl ClusterOptions {
         record.zone.clone_from(&self.zone);
         let (listening, status) = (first.address().parse::<SocketAddr>(), first.copy_status());
         let mut settings = Settings::new(status.id, record, self.seeds.clone());
-        let is_local = listening.is_ok_and(|it| it.ip().is_loopback());
+        let is_local = listening.is_ok_and(|socket| quorate_transport::is_loopback(socket.ip()));
         settings.trusts_peers = self.has_certificates || (is_local && self.name.is_none());
         (settings.cluster_name, settings.replace_after) = (self.name.clone(), self.replace_after);
         settings.only_joins = self.only_joins;

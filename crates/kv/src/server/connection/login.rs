@@ -16,11 +16,8 @@ impl<M: Member> Connection<M> {
         let Some(users) = &self.shared.users else {
             return request;
         };
-        let right = self
-            .caller
-            .user
-            .as_deref()
-            .and_then(|name| users.right(name));
+        let name = users.name_of(self.caller.user.as_deref());
+        let right = name.and_then(|name| users.right(name));
         let why = match (needed(&request), right) {
             (Some(_), None) => "NOAUTH Authentication required.",
             (Some(needed), Some(right)) if needed > right => {
@@ -77,7 +74,9 @@ impl<M: Member> Connection<M> {
                 return refusal;
             }
         }
-        if self.shared.users.is_some() && self.caller.user.is_none() {
+        if let Some(users) = &self.shared.users
+            && users.name_of(self.caller.user.as_deref()).is_none()
+        {
             return Answer::Error("NOAUTH HELLO needs AUTH <user> <password> here".into());
         }
         let role = || self.topology().role(self.routing.map.own);

@@ -89,6 +89,8 @@ pub(crate) struct Shared {
     pub(crate) metrics: ServerMetrics,
     /// `None` if every client may do everything.
     pub(crate) users: Option<Users>,
+    /// `true` if clients on other machines are refused, because nothing would check them.
+    pub(crate) is_local_only: bool,
     /// Limit for the memory of the process, in bytes.
     pub(crate) memory_max: Option<u64>,
     pub(crate) unread_max: Duration,

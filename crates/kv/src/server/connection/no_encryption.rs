@@ -10,6 +10,12 @@ use super::stream::Stream;
 #[derive(Clone, Debug)]
 pub(crate) enum ServerTls {}
 
+impl ServerTls {
+    pub(crate) const fn verifies_clients(&self) -> bool {
+        match *self {}
+    }
+}
+
 pub(crate) fn accept(_: TcpStream, tls: &ServerTls) -> Ready<io::Result<Stream>> {
     match *tls {}
 }

@@ -13,6 +13,8 @@ mod machines;
 mod moves;
 mod names;
 mod policies;
+#[cfg(feature = "tls")]
+mod secret;
 mod stops;
 mod watches;
 

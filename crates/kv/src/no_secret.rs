@@ -1,0 +1,20 @@
+//! Stands in for `secret` in a build without the feature `tls`.
+
+use std::path::Path;
+
+use quorate_transport::Network;
+
+use crate::End;
+use crate::certificates::unsupported;
+
+pub(crate) fn network(_: &Path, _: bool) -> Result<Network, End> {
+    Err(unsupported())
+}
+
+pub(crate) fn passwords(_: &Path) -> Result<Vec<String>, End> {
+    Err(unsupported())
+}
+
+pub(crate) fn to_print(_: Option<&Path>) -> Result<String, End> {
+    Err(unsupported())
+}

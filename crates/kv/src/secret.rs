@@ -1,0 +1,44 @@
+//! The secret that the settings name.
+
+use std::path::Path;
+
+use quorate_transport::{Network, Secret};
+
+use crate::End;
+
+/// Returns the network for members that have the secret in `file`.
+pub(crate) fn network(file: &Path, is_optional: bool) -> Result<Network, End> {
+    let mut secret = open(file)?;
+    if is_optional {
+        secret = secret.optional();
+    }
+    Ok(Network::from(&secret))
+}
+
+/// Returns the passwords that follow from the secrets in `file`. The first is the one to use.
+pub(crate) fn passwords(file: &Path) -> Result<Vec<String>, End> {
+    Ok(open(file)?.passwords())
+}
+
+/// Returns a new secret, or the password of the one in `file`, once the output may take it.
+pub(crate) fn to_print(file: Option<&Path>) -> Result<String, End> {
+    let line = match file {
+        Some(file) => passwords(file)?.remove(0),
+        None => Secret::generate(),
+    };
+    Secret::protect_output().map_err(|error| {
+        let why = format!("cannot keep other users from reading the output: {error}");
+        End::new(74, why)
+    })?;
+    Ok(line)
+}
+
+fn open(file: &Path) -> Result<Secret, End> {
+    Secret::open(file).map_err(|error| {
+        let why = format!(
+            "--secret {error}. All hosts need the same file. For a new cluster, make it with \
+             `quorate-kv secret > FILE`"
+        );
+        End::new(78, why)
+    })
+}
