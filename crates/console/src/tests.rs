@@ -384,6 +384,39 @@ async fn the_socket_is_its_owners_alone_whatever_was_there_before() {
     assert!(Listener::bind(&dir).await.is_err() && folder.join("mine").exists());
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_host_off_loopback_names_the_flags_that_let_it_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = async |more: &[&str]| {
+        let words = [
+            "run",
+            "--id=1",
+            "--seeds=1=127.0.0.1:0",
+            "--listen-on=0.0.0.0",
+        ];
+        let Command::Run(settings) = resolve(&[&words, more].concat())?.line.command else {
+            unreachable!("the command is `run`");
+        };
+        let config = settings.config(&Console::new("1"), &dir.path().join("data"))?;
+        quorate::Cluster::start(config).await?.shutdown().await;
+        Result::Ok(())
+    };
+    let file = dir.path().join("secret");
+    std::fs::write(&file, quorate::Secret::generate()).unwrap();
+    std::fs::set_permissions(&file, PermissionsExt::from_mode(0o644)).unwrap();
+    let secret = ["--secret", file.to_str().unwrap()];
+    for (more, part) in [(&[][..], "`--secret FILE`"), (&secret, "chmod 600")] {
+        let failure: crate::Failure = start(more).await.unwrap_err();
+        assert!(
+            failure.code == 78 && failure.why.contains(part),
+            "{failure:?}"
+        );
+    }
+    start(&["--insecure"]).await.unwrap();
+    std::fs::set_permissions(&file, PermissionsExt::from_mode(0o600)).unwrap();
+    start(&secret).await.unwrap();
+}
+
 #[test]
 fn a_flag_overrides_the_file_and_a_mistyped_key_is_named() {
     let dir = tempfile::tempdir().unwrap();

@@ -159,10 +159,10 @@ fn prepare() -> Result<(Options, Settings, Surroundings, Logging), End> {
         .map_err(|why| End::new(69, why))?;
     let options = &all.member;
     let mut settings = Settings::new(options).map_err(|error| End::new(78, error))?;
+    settings.node.network = access::network(&all, &settings)?;
     let cluster = all
         .cluster(&settings)
         .map_err(|error| End::new(78, error))?;
-    settings.node.network = access::network(&all, &settings)?;
     let tls = ForClients::open(options)?;
     let logging = Logging::start(options.log.as_deref().unwrap_or("info"))?;
     let logins = access::logins(&all, &settings, tls.as_ref())?;

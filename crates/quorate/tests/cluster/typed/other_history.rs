@@ -68,7 +68,7 @@ async fn a_client_sends_nothing_to_another_log_at_its_address() {
     let served = serve(old.clone());
     client.execute(&"old".into()).await.unwrap();
     old.stop().await;
-    served.await.unwrap();
+    served.await.unwrap().unwrap();
 
     serve(new.clone());
     let other = Client::<Words>::new(config);
