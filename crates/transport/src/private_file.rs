@@ -43,7 +43,7 @@ pub(crate) fn protect_output() -> io::Result<()> {
     Ok(())
 }
 
-/// Applies the rule of PostgreSQL for its key: a group may read only a file of root. That is how
+/// Applies the rule of Postgres for its key: a group may read only a file of root. That is how
 /// systemd and Kubernetes give a secret to a process.
 #[cfg(unix)]
 const fn is_private(mode: u32, owner: u32) -> bool {

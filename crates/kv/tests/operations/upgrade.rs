@@ -190,11 +190,12 @@ fn add_secret_to(old: &str) {
     }
     assert_written(&members, &load.end());
     members.remove(2).stop();
-    let outsider = start(NEW, 2, &[]);
+    let log = cluster.dir.path().join("log");
+    let mut outsider = cluster.founder(NEW, 3, &[]);
+    let _outsider = Member::ready(outsider.stderr(std::fs::File::create(&log).unwrap()));
     until(|| {
-        outsider
-            .ask("QUORATE HEALTH\n")
-            .contains("the other side uses it")
+        let said = std::fs::read_to_string(&log).unwrap();
+        said.contains("TLS: the other side uses it")
     });
 }
 
