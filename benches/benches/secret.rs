@@ -5,6 +5,7 @@
 
 mod suite;
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use quorate::Secret;
@@ -27,9 +28,17 @@ async fn start(network: &Network, dir: &TempDir) -> Nodes {
         network: network.clone(),
         ..Nodes::config(id, Durability::Fsync, dir.path())
     });
-    let start = |config: NodeConfig| {
+    let start = async |config: NodeConfig| {
+        let founds = config.id == VOTERS[2] && config.awaits_init();
         let log = RaftConfig::new(config.id, &VOTERS);
-        Node::start::<Raft>(config, log, Tally::default)
+        let node = Node::start::<Raft>(config, log, Tally::default).await;
+        let node = node.expect("a member starts");
+        if founds {
+            // The others learn its address only once it is returned.
+            let founder = node.clone();
+            tokio::spawn(async move { founder.init().await.expect("all founders run") });
+        }
+        Ok::<_, Infallible>(node)
     };
     Nodes::start_each(configs.into(), start).await
 }

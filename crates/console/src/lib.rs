@@ -45,6 +45,7 @@ mod link;
 mod machines;
 mod moments;
 mod output;
+mod paths;
 mod run;
 mod secret;
 mod settings;

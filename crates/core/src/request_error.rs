@@ -78,6 +78,20 @@ impl RequestError {
     /// The command [adds data](crate::StateMachine::adds_data), and the memory of this member or of a voter
     /// is full. It can succeed once data is removed.
     pub const NO_MEMORY: Self = Self::further(16);
+    /// A command with the same bytes has stopped a log, and this one would do so again.
+    pub const BANNED: Self = Self::further(24);
+    /// The hash of the command or query shows that the member has another type for it.
+    pub const OTHER_TYPE: Self = Self::further(41);
+
+    /// Returns the error for an encoded command or query that a member cannot read.
+    #[doc(hidden)]
+    pub fn unreadable(bytes: &[u8]) -> Self {
+        if crate::typed::hashed::has_hash(bytes) {
+            Self::OTHER_TYPE
+        } else {
+            Self::UNDECODABLE
+        }
+    }
 
     const fn further(number: u64) -> Self {
         let (bytes, limit) = (u64::MAX - number, 0);
@@ -108,6 +122,16 @@ impl RequestError {
             Self::NO_MEMORY => (
                 "NO_MEMORY",
                 "the memory of a member is full: remove data, or raise its limit",
+            ),
+            Self::BANNED => (
+                "BANNED",
+                "the same command has stopped a log, so it is refused until the program changes or \
+                 an operator retries the log",
+            ),
+            Self::OTHER_TYPE => (
+                "OTHER_TYPE",
+                "the member has another type for this command or query: build the client from the \
+                 source that the members run",
             ),
             _ => return None,
         })

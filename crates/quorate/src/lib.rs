@@ -16,7 +16,7 @@
 //! | write, read and watch it | [`Client`], [`ReadLevel`], [`ClientError`] |
 //! | do that from another process | [`ClusterClient`] |
 //! | see what is wrong | [`Health`], [`ErrorKind`] |
-//! | test your program | [`TestCluster`] |
+//! | test your program | [`TestCluster`], [`assert_unchanged`] |
 //!
 //! # Example: a replicated counter
 //!
@@ -30,11 +30,11 @@
 //! | start with | if | examples |
 //! |---|---|---|
 //! | [`Cluster`] | the library shall place logs, and replace lost copies | `counter`, `ledger`, `http`, `embed`, `on_disk`, `heal` |
-//! | [`Host`], with `HostConfig::repair` | you place logs and change their members | `hosts`, `shards`, `members`, `client`, `new_cluster` |
+//! | [`Host`] | you place logs and change their members | `hosts`, `shards`, `members`, `client`, `new_cluster` |
 //! | [`Node::start`] | you write a protocol | `protocol` |
 //!
-//! [`Node::start`] repairs nothing, and **a majority of empty directories founds a second cluster**.
-//! `docs/limits.md` lists what can lose data.
+//! Off loopback, a new cluster waits for [`Cluster::init`], and a new log of the other two for
+//! [`Node::init`]. `docs/limits.md` lists what can lose data.
 //!
 //! # Features
 //!
@@ -72,6 +72,7 @@ mod remote;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 pub mod transport;
+mod unchanged;
 
 pub use quorate_core::{
     ApplyContext, Change, ClusterId, DiskState, Durability, Encoding, EncodingError, ErrorKind,
@@ -104,3 +105,4 @@ pub use self::remote::{
     Client, ClientConfig, ClientError, ClusterClient, ClusterMachine, PortConfig, QueryView,
     Queryable, Watch, serve_clients,
 };
+pub use self::unchanged::assert_unchanged;

@@ -1,10 +1,18 @@
 //! Which addresses other machines can reach.
 
-use std::net::{IpAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
 /// Returns `true` if only this machine reaches `ip`, also in the form `::ffff:127.0.0.1`.
 pub const fn is_loopback(ip: IpAddr) -> bool {
     ip.to_canonical().is_loopback()
+}
+
+/// Returns `true` if `host:port` is on loopback, whatever a name server says.
+pub fn names_loopback(address: &str) -> bool {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let socket = address.parse::<SocketAddr>();
+    host.rsplit('.').next() == Some("localhost")
+        || socket.is_ok_and(|socket| is_loopback(socket.ip()))
 }
 
 /// Returns `true` if other machines may reach a socket that listens at `address`, `host:port`.

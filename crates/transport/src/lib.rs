@@ -129,7 +129,7 @@ pub use config::{ConfigError, LaneLimits, Timing, TransportConfig, VERSIONS, Ver
 pub use error::{BindError, HandshakeError, LinkError, Refusal, SendError};
 pub use events::TransportEvent;
 #[doc(hidden)]
-pub use exposure::{is_exposed, is_loopback};
+pub use exposure::{is_exposed, is_loopback, names_loopback};
 pub use faults::{Faults, LinkFault, TrafficDirection};
 pub use frame::{ConnectionId, Frame, Lane, Received};
 pub use incoming::Incoming;

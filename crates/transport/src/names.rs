@@ -8,6 +8,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::blocking::spawn_blocking;
+use crate::exposure::{is_loopback, names_loopback};
 
 /// Time after which the last answer takes the place of one that has not arrived.
 const LAST_ANSWER_AFTER: Duration = Duration::from_millis(200);
@@ -120,15 +121,10 @@ fn judge_loopback(
     look_up: impl Fn(&str) -> Answer,
     is_local: impl Fn(&SocketAddr) -> bool,
 ) -> Result<Option<String>, String> {
-    let is_loopback = |socket: &SocketAddr| crate::is_loopback(socket.ip());
-    let names_loopback = |address: &str| {
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        host.rsplit('.').next() == Some("localhost")
-            || address.parse().as_ref().is_ok_and(is_loopback)
-    };
+    let is_loopback_socket = |socket: &SocketAddr| is_loopback(socket.ip());
     // A listener takes the first socket.
     let means_loopback =
-        |address| look_up(address).is_ok_and(|all| all.first().is_some_and(is_loopback));
+        |address| look_up(address).is_ok_and(|all| all.first().is_some_and(is_loopback_socket));
     let cause = match address {
         Some(address) if !names_loopback(address) && means_loopback(address) => {
             format!("{address} means loopback on this machine")
@@ -138,7 +134,7 @@ fn judge_loopback(
         }
         _ => return Ok(None),
     };
-    let is_near = |socket: &SocketAddr| is_loopback(socket) || is_local(socket);
+    let is_near = |socket: &SocketAddr| is_loopback_socket(socket) || is_local(socket);
     let is_remote = |seed: &&String| look_up(seed).is_ok_and(|all| !all.iter().any(is_near));
     match seeds.iter().find(is_remote) {
         Some(seed) => Err(format!("{cause}, where {seed} cannot reach this host")),

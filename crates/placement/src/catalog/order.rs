@@ -156,6 +156,10 @@ pub enum Order {
     RememberPolicies,
     /// Puts version 4 in force. Programs that know only version 3 stop at this order.
     UpgradeToFourth,
+    /// Keeps these names for logs that are restored. It has to come before the first host is added.
+    Reserve(Vec<String>),
+    /// Frees a reserved name.
+    Unreserve(String),
 }
 
 impl Order {
@@ -173,7 +177,7 @@ impl Order {
             | Self::Seal { .. }
             | Self::Succeed(..) => 2,
             Self::RememberPolicies => 3,
-            Self::UpgradeToFourth => 4,
+            Self::UpgradeToFourth | Self::Reserve(_) | Self::Unreserve(_) => 4,
             _ => 1,
         }
     }
@@ -295,6 +299,8 @@ impl Catalog {
             Order::Upgrade => self.is_upgraded = true,
             Order::RememberPolicies => self.remember_policies(),
             Order::UpgradeToFourth => self.is_fourth = true,
+            Order::Reserve(names) => self.reserve(names)?,
+            Order::Unreserve(name) => self.unreserve(&name)?,
             Order::WantVersion(kind, version) => self.want_version(kind, version)?,
             Order::SwitchVersion(kind, version) => self.switch_version(&kind, version)?,
             Order::SetPolicy(id, policy) => self.set_policy(id, policy)?,
@@ -423,11 +429,18 @@ impl Catalog {
                 return Err(format!("log {name:?} exists, as {kind:?} with {policy}"));
             }
             return Ok(id);
+        } else if restorer.is_none() && self.is_reserved(&name) {
+            return Err(format!("log {name:?} waits for its restore"));
         }
+        // An archive may have a log from before its name was reserved.
+        if restorer.is_none() {
+            self.check_unreserved(&name)?;
+        }
+        self.check_room(false)?;
         self.add_log(name, kind, spec, restorer)
     }
 
-    /// Adds a log under a name that is free.
+    /// Adds a log under a name that is free. The caller has checked that there is room.
     pub(super) fn add_log(
         &mut self,
         name: String,
@@ -436,9 +449,7 @@ impl Catalog {
         restorer: Option<NodeId>,
     ) -> Checked<LogId> {
         spec.leader_zone.as_deref().map_or(Ok(()), check_name)?;
-        if self.logs.len() >= Self::LOGS_MAX || self.last_log.0 == u32::MAX {
-            return Err(format!("a cluster has at most {} logs", Self::LOGS_MAX));
-        } else if restorer.is_some() && spec.policy.durability == Durability::Memory {
+        if restorer.is_some() && spec.policy.durability == Durability::Memory {
             return Err("a log in memory cannot begin from a backup".into());
         }
         let usual = self.default_copies().into();

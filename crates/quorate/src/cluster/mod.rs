@@ -12,9 +12,12 @@ mod advice;
 pub mod archive;
 mod backup;
 mod builds;
+#[cfg(feature = "tls")]
+mod certificates;
 mod config;
 mod error;
 mod factory;
+mod founding;
 #[cfg(feature = "metrics")]
 mod http;
 mod kind;
@@ -24,6 +27,7 @@ mod lookup;
 mod machine;
 mod on_disk;
 mod orders;
+mod other_type;
 mod ready;
 mod restore;
 mod rfc3339;
@@ -101,8 +105,8 @@ struct Handle {
     timeouts: SessionConfig,
     front: Arc<Front>,
     logs: Arc<Logs>,
-    #[cfg(all(feature = "metrics", feature = "tls"))]
-    certificates: http::Certificates,
+    #[cfg(feature = "tls")]
+    certificates: certificates::Certificates,
     transport: Transport,
     readiness: Readiness,
     #[cfg(feature = "archive")]
@@ -114,8 +118,9 @@ struct Handle {
 }
 
 impl Cluster {
-    /// Locks the directory, opens both ports, and returns. The host then founds the cluster, joins
-    /// it, or opens its logs again, and repairs them if needed.
+    /// Locks the directory, opens both ports, and returns. The host then joins the cluster, or opens
+    /// its logs again, and repairs them if needed. A new cluster waits for [`Self::init`], unless it
+    /// is on loopback and has no secret.
     ///
     /// Must be called within a tokio runtime with time and I/O enabled. Give it several threads.
     ///
@@ -156,11 +161,15 @@ impl Cluster {
             view,
             service: ServiceTracker::new(id),
             stops: Arc::clone(&stops),
+            certificate_valid_for: None,
+            hosts_read_hashes: Arc::default(),
             #[cfg(feature = "archive")]
             archiver: archiver.clone(),
         };
         let driver = Driver::new(host.clone(), config.settings, program).await;
         let driver = or_stop(&host, driver).await?;
+        #[cfg(feature = "archive")]
+        let driver = archive::watch_while_empty(driver, config.is_new);
         let front = Arc::new(Front {
             id,
             view: views,
@@ -178,8 +187,8 @@ impl Cluster {
             console: OnceLock::new(),
             timeouts,
             front,
-            #[cfg(all(feature = "metrics", feature = "tls"))]
-            certificates: http::Certificates(network.clone(), config.port.tls.clone()),
+            #[cfg(feature = "tls")]
+            certificates: certificates::Certificates(network.clone(), config.port.tls.clone()),
             logs: Logs::new(Hosts::new(
                 config.client,
                 Some((Arc::clone(&service), id, network)),
@@ -192,6 +201,8 @@ impl Cluster {
             stop,
             ended,
         };
+        #[cfg(feature = "tls")]
+        spawn(handle.certificates.clone().watch(driver.asker()));
         let ports = serve(service, listener, host, config.port);
         // A task of its own, so that the logs are also stopped after its panic.
         let running = spawn(run(driver, ports, stopping).in_current_span());
@@ -309,7 +320,8 @@ impl Cluster {
     }
 
     /// Checks that this host can stop now without stopping a log: each of its logs keeps a quorum
-    /// of live copies that hear each other. It waits for new reports of the other hosts, up to 5 s.
+    /// of live copies that hear each other. It waits up to 5 s for new reports of the other hosts,
+    /// and for logs that were just created.
     ///
     /// The answer reserves nothing, and holds for one stop. Ask again before the next host stops.
     ///

@@ -10,6 +10,7 @@ mod founders;
 mod full_disks;
 mod gray;
 mod hosts;
+mod init;
 #[path = "../../../../jobs/src"]
 mod jobs {
     mod outbox;
@@ -22,6 +23,8 @@ mod managed;
 mod members;
 mod process;
 mod queue;
+mod sign_ups;
 mod stopped_logs;
+mod timers;
 
 use quorate::simulation::Outcome as Result;

@@ -79,6 +79,24 @@ async fn a_port_for_clients_off_loopback_has_to_check_them() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
+async fn with_a_secret_only_an_order_founds_a_cluster_also_on_loopback() {
+    let mut hosts = Hosts::new(3);
+    let secret = new_secret(&hosts);
+    for id in 1..=3 {
+        hosts
+            .start_with(hosts.config(id).secret(secret.clone()))
+            .await;
+    }
+    let waits = |health: &Health| health.to_string().contains("`Cluster::init`");
+    hosts.until(1, waits).await;
+    hosts[1].init().await.unwrap();
+    let log = hosts[2].create("a", spec("raft")).await.unwrap();
+    assert_eq!(add(&log, 5).await, 5);
+    hosts.stop().await;
+}
+
 /// A client that adds 1 until it is stopped. Each reply has to count all its earlier commands.
 struct Writer {
     is_stopped: Arc<AtomicBool>,
