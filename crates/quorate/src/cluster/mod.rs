@@ -15,6 +15,8 @@ mod builds;
 #[cfg(feature = "tls")]
 mod certificates;
 mod config;
+mod drops;
+mod erase;
 mod error;
 mod factory;
 mod founding;
@@ -30,6 +32,7 @@ mod orders;
 mod other_type;
 mod ready;
 mod restore;
+mod reused_names;
 mod rfc3339;
 mod stops;
 mod testing;
@@ -53,6 +56,7 @@ use tracing::Instrument;
 
 pub use self::backup::BackupInfo;
 pub use self::config::ClusterConfig;
+pub use self::drops::DropOptions;
 pub use self::error::ClusterError;
 pub use self::kind::LogContext;
 pub use self::led::Led;
@@ -151,6 +155,7 @@ impl Cluster {
         let kinds = Arc::new(config.kinds);
         let stops = or_stop(&host, prepare(&host).await).await?;
         let program = Typed {
+            id,
             kinds: Arc::clone(&kinds),
             accepted_builds: config.accepted_builds.into(),
             renewals: tokio::sync::Semaphore::new(builds::RENEWALS_MAX).into(),
@@ -209,6 +214,7 @@ impl Cluster {
         let this = Self(Arc::new(handle));
         spawn(this.stop_after(running, end));
         spawn(this.switch_when_due());
+        spawn(this.erase_when_ordered());
         Ok(this)
     }
 
