@@ -8,7 +8,7 @@ use quorate_core::{BudgetError, ClusterId, Life, NodeId};
 use quorate_engine::{RuntimeLimits, Settings};
 use quorate_journal::{Durability, JournalConfig, JournalError};
 use quorate_replica::ReplicaConfig;
-use quorate_transport::{Network, Timing, is_loopback};
+use quorate_transport::{Network, Timing, names_loopback};
 
 /// Settings of a [`Node`](crate::Node), apart from those of its log.
 ///
@@ -19,7 +19,8 @@ pub struct NodeConfig {
     pub cluster: ClusterId,
     /// Id of this member, not 0.
     pub id: NodeId,
-    /// Network for the connections between members. Default: TCP.
+    /// Network for the connections between members. Default: TCP, which listens only on loopback.
+    /// For other addresses, make it from a `Secret`.
     pub network: Network,
     /// Address to listen on for other members, `host:port`. Port 0 picks a free port. In a
     /// [`MemoryNetwork`](quorate_transport::MemoryNetwork), any name.
@@ -131,8 +132,9 @@ impl NodeConfig {
     pub fn awaits_init(&self) -> bool {
         let own = [&self.listen, &self.advertise, &self.client_listen];
         let mut addresses = own.into_iter().chain(self.peers.values());
-        !matches!(self.network, Network::Memory(_))
-            && addresses.any(|address| !address.is_empty() && !is_loopback(address))
+        let is_remote = addresses.any(|address| !address.is_empty() && !names_loopback(address));
+        // A secret shows that other machines reach this one, if only through a proxy.
+        self.network.has_secret() || (is_remote && !matches!(self.network, Network::Memory(_)))
     }
 
     /// Returns the settings of the directory, for a member without further options.

@@ -8,6 +8,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::blocking::spawn_blocking;
+use crate::exposure::{is_loopback, names_loopback};
 
 /// Time after which the last answer takes the place of one that has not arrived.
 const LAST_ANSWER_AFTER: Duration = Duration::from_millis(200);
@@ -96,17 +97,6 @@ fn look_up(address: &str) -> Answer {
     Ok(address.to_socket_addrs().map_err(unknown)?.collect())
 }
 
-/// Returns `true` if `host:port` is on loopback, whatever a name server says.
-pub fn is_loopback(address: &str) -> bool {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    host.rsplit('.').next() == Some("localhost")
-        || address.parse().as_ref().is_ok_and(is_loopback_socket)
-}
-
-const fn is_loopback_socket(socket: &SocketAddr) -> bool {
-    socket.ip().to_canonical().is_loopback()
-}
-
 /// Checks that a host does not listen on loopback by accident. Blocks on the name server.
 ///
 /// Debian, for one, gives a machine's own name the address 127.0.1.1. `address` is `None` if nobody
@@ -131,14 +121,15 @@ fn judge_loopback(
     look_up: impl Fn(&str) -> Answer,
     is_local: impl Fn(&SocketAddr) -> bool,
 ) -> Result<Option<String>, String> {
+    let is_loopback_socket = |socket: &SocketAddr| is_loopback(socket.ip());
     // A listener takes the first socket.
     let means_loopback =
         |address| look_up(address).is_ok_and(|all| all.first().is_some_and(is_loopback_socket));
     let cause = match address {
-        Some(address) if !is_loopback(address) && means_loopback(address) => {
+        Some(address) if !names_loopback(address) && means_loopback(address) => {
             format!("{address} means loopback on this machine")
         }
-        None if !seeds.iter().all(|seed| is_loopback(seed)) => {
+        None if !seeds.iter().all(|seed| names_loopback(seed)) => {
             "this host has no address, and takes one on loopback".to_owned()
         }
         _ => return Ok(None),

@@ -15,7 +15,8 @@ const ANSWER_MAX: Duration = Duration::from_secs(20);
 
 /// Found a new cluster. Run it once, when all hosts of --seeds or --peers run on empty directories.
 ///
-/// Hosts wait for this, unless all their addresses are on loopback. It needs the right `admin`.
+/// Hosts wait for this, unless they have no secret and all their addresses are on loopback. It
+/// needs the right `admin`.
 /// Exit codes: 0 the cluster is founded, 1 it exists or a founder is missing, 69 the host cannot be
 /// reached, 75 the outcome is unknown.
 #[derive(Parser)]

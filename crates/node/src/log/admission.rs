@@ -359,7 +359,7 @@ impl<S: StateMachine> Node<S> {
     }
 
     /// Founds a new log. Call it once, on one of the founders, which wait for that unless all their
-    /// addresses are on loopback.
+    /// addresses are on loopback and they have no secret.
     ///
     /// All founders have to run on empty directories. It waits up to 10 s for them. Do not call it at
     /// each start: founders that have lost their disks would then begin the log a second time.

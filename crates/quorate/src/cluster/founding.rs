@@ -23,7 +23,7 @@ pub(super) enum Outcome {
 
 impl Cluster {
     /// Founds a new cluster. Call it once, on one of the seeds. They wait for that, unless all
-    /// addresses are on loopback.
+    /// addresses are on loopback and they have no secret.
     ///
     /// All seeds have to run on empty directories, and to name the same seeds. It waits up to 15 s
     /// for them, and returns once the cluster takes orders. Do not call it at each start: seeds that

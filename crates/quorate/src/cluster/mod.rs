@@ -6,6 +6,7 @@
 //! All logs run the one state machine of `machine.rs`. Public methods are thin shells around
 //! functions that return a [`Pending`], because an `async fn` is compiled again in each program.
 
+mod access;
 mod advice;
 #[cfg(feature = "archive")]
 pub mod archive;
@@ -81,13 +82,15 @@ type Pending<'a, T> = BoxFuture<'a, Result<T, ClusterError>>;
 /// reaches any log. Calls wait for elections and moves, up to their
 /// [deadline](ClusterConfig::timeouts). `docs/library/cluster.md` has the rules and the limits.
 ///
+/// Hosts on several machines need a secret: see `ClusterConfig::secret`, with the feature `tls`.
+///
 /// Clones are cheap. Dropping the last one stops the host, as [`Cluster::shutdown`] does.
 ///
 /// ```no_run
 /// # use quorate::NodeId;
 /// # use quorate::{Cluster, ClusterConfig, LogSpec, Queryable};
 /// # async fn run<Ledger: Queryable + Default>(pay: Ledger::Command) -> Result<(), Box<dyn std::error::Error>> {
-/// let seeds = (1..).map(NodeId).zip(["10.0.0.1:7000", "10.0.0.2:7000", "10.0.0.3:7000"]);
+/// let seeds = (1..).map(NodeId).zip(["127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"]);
 /// let config = ClusterConfig::new(NodeId(1), "data", seeds).zone("a");
 /// let cluster = Cluster::start(config.machine("ledger", Ledger::default)).await?;
 /// let acme = cluster.create::<Ledger>("acme", LogSpec::default()).await?;
@@ -121,7 +124,7 @@ struct Handle {
 impl Cluster {
     /// Locks the directory, opens both ports, and returns. The host then joins the cluster, or opens
     /// its logs again, and repairs them if needed. A new cluster waits for [`Self::init`], unless it
-    /// is on loopback.
+    /// is on loopback and has no secret.
     ///
     /// Must be called within a tokio runtime with time and I/O enabled. Give it several threads.
     ///
@@ -146,7 +149,7 @@ impl Cluster {
         let (view, views) = watch::channel(View::default());
         #[cfg(feature = "archive")]
         let archiver = archive::Archiver::of(&mut config, &views);
-        let host = Host::start(config.host).await?;
+        let host = Host::start(config.host).await.map_err(access::reword)?;
         config::on_listening(&mut config.settings, host.address());
         let (id, record) = (config.settings.id, config.settings.record.clone());
         let kinds = Arc::new(config.kinds);
