@@ -274,6 +274,13 @@ pub trait StateMachine: Sized + Send + 'static {
         false
     }
 
+    /// Returns `true` if equal states have different digests, so that a difference proves nothing.
+    /// It may take long. Only a machine that compares replies is asked, after a difference.
+    #[doc(hidden)]
+    fn digest_varies(&self) -> bool {
+        false
+    }
+
     /// Applies a command for a machine that compares replies. It is one of a session if its reply
     /// has to be `stored`.
     ///

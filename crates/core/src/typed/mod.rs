@@ -327,6 +327,11 @@ impl<T: TypedStateMachine> StateMachine for T {
         T::COMPARED
     }
 
+    fn digest_varies(&self) -> bool {
+        let encoded = T::COMPARED.then(|| chunks::encode(T::ENCODING, T::VERSION, self));
+        matches!(encoded, Some(Ok(chunks)) if hash_varies::<T>(&chunks))
+    }
+
     fn digest_exceeds(&self, bytes: u64) -> bool {
         T::COMPARED && size::exceeds(self, bytes)
     }
@@ -353,9 +358,14 @@ fn decode_hashed<T: TypedStateMachine>(hash: u64, reader: &mut Reader<'_>) -> Op
     }
     // The chunks that were read are freed by now.
     let chunks = chunks::encode(Encoding::Postcard, T::VERSION, &state).ok()?;
+    hash_varies::<T>(&chunks).then_some(state)
+}
+
+/// Returns `true` if the states that are decoded from these chunks do not all have one hash.
+fn hash_varies<T: TypedStateMachine>(chunks: &Chunks) -> bool {
     let length = chunks.iter().map(Bytes::len).sum();
     let hash_again = || read_back::<T>(chunks.clone()).map(|again| hash_of(&again));
-    hashed::varies(length, hash_again).then_some(state)
+    hashed::varies(length, hash_again)
 }
 
 /// Decodes a state that was just encoded.

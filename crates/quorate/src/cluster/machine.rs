@@ -370,6 +370,7 @@ erase! {
     fn wakeup(&self) -> Option<Timestamp>;
     fn digest_version(&self) -> Option<u16>;
     fn compares_replies(&self) -> bool;
+    fn digest_varies(&self) -> bool;
     fn digest_exceeds(&self, bytes: u64) -> bool;
     fn state_as_cbor(&self) -> Option<Vec<u8>>;
     mut:

@@ -164,6 +164,12 @@ impl Digests {
         self.own.iter().find(contradicted).map(|own| own.at)
     }
 
+    /// Returns `true` if some member, or this one, differs from another or from the majority.
+    pub(super) fn shows_difference(&self) -> bool {
+        let is_overruled = matches!(self.compare(), Some((_, false)));
+        is_overruled || self.has_dissenter() || self.contradicted().is_some()
+    }
+
     /// Renews [`Self::contested`]. It outlasts the digests that have shown it, which a new leader
     /// has to collect again.
     pub(super) fn follow_contest(&mut self) {

@@ -20,6 +20,7 @@
 
 mod copies;
 mod digests;
+mod exemption;
 mod notes;
 pub(crate) mod replies;
 mod schedule;
@@ -79,6 +80,10 @@ pub(super) struct Comparison {
     replies: Digests,
     schedule: Schedule,
     pub(super) notes: Notes,
+    /// `true` if equal states of the machine have different digests, so that nothing is compared.
+    is_exempt: bool,
+    /// `true` if that is known not to be the cause of the present difference.
+    is_examined: bool,
     /// Subject in which this member has last differed from the majority.
     failed: Subject,
     /// `true` if this member leads, and the replies of another one cannot be compared with its own.
@@ -212,7 +217,7 @@ impl Comparison {
     ) {
         let is_newer = |own: &StateDigest| self.wrong.is_none_or(|wrong| own.at >= wrong.at);
         let own = self.digests.own().filter(is_newer).or(self.wrong);
-        let is_shown = view.log.is_sound() && !self.is_withheld();
+        let is_shown = view.log.is_sound() && !self.is_withheld() && !self.is_exempt;
         info.state = own.filter(|_| is_shown);
         info.replies = self.replies.own();
         info.replies
@@ -243,7 +248,7 @@ impl Comparison {
         info: &SenderInfo,
     ) {
         let leader = view.status().leader;
-        if !view.configuration().contains(from) && leader != Some(from) {
+        if self.is_exempt || (!view.configuration().contains(from) && leader != Some(from)) {
             return;
         }
         if let Some(confirmed) = info.confirmed {
@@ -430,7 +435,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Takes a digest of the state as it is. Returns `false` if states are not compared.
     fn take_state_digest(&mut self) -> bool {
-        let Some(version) = self.state.machine.digest_version() else {
+        let version = self.state.machine.digest_version();
+        let Some(version) = version.filter(|_| !self.comparison.is_exempt) else {
             return false;
         };
         let of_machine = self.state.machine.digest();
@@ -459,6 +465,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if compares_replies {
             self.drop_lost_notes();
             self.settle(clock.now, out);
+            if self.comparison.due {
+                self.examine_difference();
+            }
             // A new leader has to find out by itself whether the dispute of the former one lasts.
             self.comparison.due |= self.leads() && self.comparison.disputed.is_some();
         }

@@ -71,6 +71,13 @@ impl Notes {
         }
     }
 
+    /// Checks no note until the next start.
+    pub(super) const fn accept_other_results(&mut self) {
+        self.clear();
+        self.accepts_other_results = true;
+        self.state = None;
+    }
+
     /// Forgets all that was expected.
     pub(super) const fn clear(&mut self) {
         self.expected_replies = None;
@@ -105,10 +112,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Lets this start serve whatever results the old commands get. Call it before the first input.
     pub const fn accept_other_results(&mut self) {
-        let notes = &mut self.comparison.notes;
-        notes.clear();
-        notes.accepts_other_results = true;
-        notes.state = None;
+        self.comparison.notes.accept_other_results();
         self.condition.on_vindicated();
     }
 
@@ -239,6 +243,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             }
             return false;
         };
+        if self.exempt_if_digest_varies() {
+            return false;
+        }
         self.comparison.notes.contradicted = Some(subject);
         self.condition.on_contradiction(note.at);
         true

@@ -19,6 +19,8 @@ const SECOND: Duration = Duration::from_secs(1);
 const POLICIES: [&str; 3] = ["raft", "paxos", "primary-backup"];
 /// Amount that makes the state large, and adds nothing.
 const GROW: u64 = 0;
+/// Amount that fills the table which is stored as a text, and adds nothing.
+const ANNOTATE: u64 = u64::MAX;
 /// Amount at which every release panics.
 const POISON: u64 = 13;
 
@@ -51,6 +53,23 @@ fn own_host() -> u64 {
     name.strip_prefix("host-").unwrap().parse().unwrap()
 }
 
+/// Shows its table to serde as a text, whose order differs between equal values.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
+struct Labels(HashSet<char>);
+
+impl From<String> for Labels {
+    fn from(text: String) -> Self {
+        Self(text.chars().collect())
+    }
+}
+
+impl From<Labels> for String {
+    fn from(labels: Labels) -> Self {
+        labels.0.into_iter().collect()
+    }
+}
+
 /// Has all that could cause a false alarm: hash tables, a float, and a field that is not stored.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Account<const COMPARED: bool = true> {
@@ -58,6 +77,7 @@ struct Account<const COMPARED: bool = true> {
     amounts: HashSet<u64>,
     mean: f64,
     padding: String,
+    labels: Labels,
     #[serde(skip)]
     applied_since_load: u64,
 }
@@ -73,8 +93,11 @@ impl<const COMPARED: bool> TypedStateMachine for Account<COMPARED> {
         let edit = EDITS.get()[own_host() as usize - 1];
         if amount == GROW {
             self.padding = "x".repeat(100_000);
+        } else if amount == ANNOTATE {
+            self.labels.0.extend('a'..='z');
         }
         self.sum += match edit {
+            _ if amount == ANNOTATE => 0,
             Edit::Effect if amount > 100 => 0,
             Edit::Harmless if amount > 1000 => 0,
             Edit::Chance => own_host(),
@@ -431,6 +454,23 @@ fn notes_on_entries_that_were_lost_raise_no_alarm() {
         world.heal();
         world.settle();
         assert_eq!(sum(world, former), Some(518));
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_hash_table_that_is_stored_as_a_text_raises_no_alarm() {
+    simulate([0], |world| {
+        begin(world, 3, "raft");
+        pay(world, 1, ANNOTATE);
+        world.wait(SECOND * 8);
+        assert_eq!(sum(world, 1), Some(507));
+        install(world, &[1, 2, 3], Edit::None);
+        world.settle();
+        assert_eq!(sum(world, 1), Some(507));
     });
 }
 

@@ -25,7 +25,7 @@ pub(in crate::cluster::archive) struct Digest {
 pub(in crate::cluster::archive) enum Verdict {
     Equal,
     Differs,
-    /// Another version of the program has calculated it.
+    /// Another version of the program has calculated it, or equal states have different ones.
     Incomparable,
 }
 
@@ -66,7 +66,10 @@ impl Digest {
         replies: Option<StateDigest>,
     ) -> Verdict {
         match Self::of(machine, replies, self.value & STATE != 0) {
-            Some(own) if machine.compares_replies() => self.compare_parts(own),
+            Some(own) if machine.compares_replies() => match self.compare_parts(own) {
+                Verdict::Differs if machine.digest_varies() => Verdict::Incomparable,
+                verdict => verdict,
+            },
             Some(own) if own == self => Verdict::Equal,
             Some(own) if own.version == self.version => Verdict::Differs,
             _ => Verdict::Incomparable,
