@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_node::Node;
+use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::shard::node::Backing;
@@ -178,10 +179,10 @@ async fn count(gauge: &Mutex<Gauge>, router: &Router<Backing>) -> Infallible {
         if let Ok(Some(sum)) = timeout(COUNT_MAX, sum).await {
             lock(gauge).on_data(sum);
         }
-        // `mimalloc` returns free pages to the system only when it needs new ones, or when a thread
-        // ends. A process that refuses writes needs none.
-        let thread = std::thread::Builder::new().name("kv-purge".into());
-        let _ = thread.spawn(|| drop(std::hint::black_box(Box::new(0_u8))));
+        // By itself, `mimalloc` returns free pages to the system only when it needs new ones. A
+        // process that refuses writes needs none.
+        let is_full = lock(gauge).is_full;
+        let _ = spawn_blocking(move || mimalloc::collect(is_full)).await;
     }
 }
 

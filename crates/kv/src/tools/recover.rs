@@ -11,12 +11,13 @@ use quorate_core::{NodeId, Policy, Position, Protocol, WriteAck};
 use quorate_journal::{Disk, FileDisk};
 use quorate_kv::KvStore;
 use quorate_kv::config::{Options, ProcessOptions};
+use quorate_kv::store::Slots;
 use quorate_node::{StoppedMember, read_set_aside, read_stopped_member};
 
 use super::arguments::{invalid, parse, protocol, settings_of, with_log};
 use super::hosts::no_database;
 use super::recover_shards::gather;
-use super::slots::tell_scope;
+use super::slots::{parse_slots, tell_scope};
 use super::{LOGS, file};
 use crate::End;
 
@@ -42,6 +43,12 @@ struct Arguments {
     /// Data set to save. Without this, database 0 is saved, and the exit code is 1 if there are others
     #[arg(long, value_name = "NUMBER")]
     database: Option<u16>,
+    /// Save only the keys of these slots, in a cluster with a catalog
+    #[arg(long, value_name = "FIRST-LAST", value_parser = parse_slots)]
+    slots: Option<Slots>,
+    /// Accept that all keys of some slots are missing
+    #[arg(long, requires = "accept")]
+    incomplete: bool,
     #[command(flatten)]
     member: ProcessOptions,
 }
@@ -74,15 +81,24 @@ pub(super) fn run(words: impl Iterator<Item = OsString>) -> Result<(), End> {
     if database != 0 && !data_sets.contains(&database) {
         return Err(not_in_catalog(database, has_shards || catalog.is_some()));
     }
+    let mut lacks_slots = has_shards;
     let (position, state) = if let Some(catalog) = &catalog {
-        gather(&arguments.dirs, &first, catalog, database)?.finish()?
+        let slots = arguments.slots.unwrap_or(Slots::ALL);
+        let gathered = gather(&arguments.dirs, &first, catalog, database, slots)?;
+        lacks_slots = gathered.missing().is_some();
+        gathered.finish()?
+    } else if arguments.slots.is_some() {
+        return Err(End::new(
+            78,
+            "--slots: this state has no catalog, and so no shards",
+        ));
     } else {
         if has_shards {
             say!("ALL KEYS of shards are missing: this state is older than their catalog");
         }
         (first.position, first.state)
     };
-    let Some(path) = arguments.accepted(position)? else {
+    let Some(path) = arguments.accepted(position, lacks_slots)? else {
         return Ok(());
     };
     let origin = file::Origin::new(protocol(&options).or(Some(Protocol::Raft)), database);
@@ -101,13 +117,18 @@ fn not_in_catalog(database: u16, has_shards: bool) -> End {
 
 impl Arguments {
     /// Returns the file for a state that ends at `position`, or prints how to accept that.
-    fn accepted(&self, position: Position) -> Result<Option<&Path>, End> {
+    fn accepted(&self, position: Position, lacks_slots: bool) -> Result<Option<&Path>, End> {
         let (Some(accepted), Some(path)) = (self.accept, &self.to) else {
             say!("nothing was changed. To go on with this: --accept {position} --to FILE");
             return Ok(None);
         };
         if Position(accepted) != position {
             let why = format!("--accept {accepted}: the most complete state ends at {position}");
+            return Err(End::new(78, why));
+        }
+        if lacks_slots && !self.incomplete {
+            let why = "all keys of some slots are missing, and nothing was saved: name more \
+                       directories, choose other --slots, or accept that with --incomplete";
             return Err(End::new(78, why));
         }
         Ok(Some(path))

@@ -22,6 +22,7 @@ pub(super) fn gather(
     first: &Member,
     known: &ClusterCatalog,
     database: u16,
+    slots: Slots,
 ) -> Result<Gathered, End> {
     let (catalog, name_of) = (&known.catalog, |id: &ShardId| name(copy_of(known, *id)));
     let numbers: Vec<_> = catalog.data_sets.keys().map(u16::to_string).collect();
@@ -45,7 +46,7 @@ pub(super) fn gather(
             );
         }
     }
-    let mut gathered = Gathered::new(Slots::ALL);
+    let mut gathered = Gathered::new(slots);
     // Slots only go to shards with higher numbers. So the catalog may even be outdated.
     let shards = catalog.shards.iter().rev();
     for (id, shard) in shards.filter(|(_, shard)| shard.data_set == database) {

@@ -1,7 +1,6 @@
 //! `quorate-kv restore`: makes the directory of a founder of a new cluster from a backup.
 
 use std::ffi::OsString;
-use std::io::{Write, stderr};
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
@@ -20,6 +19,9 @@ use crate::End;
 
 /// Log index behind every entry.
 const END: Position = Position(u64::MAX - 1);
+/// Number of log indexes that a restore leaves out. The old cluster would need 19 hours for these
+/// at a million writes a second.
+const SKIPPED: u64 = 1 << 36;
 
 /// Make the directory of a member of a new cluster from a backup.
 ///
@@ -40,7 +42,7 @@ struct Arguments {
     #[arg(long, value_name = "POSITION", requires = "replay")]
     until: Option<u64>,
     /// Raise the log index by this much, so that lock fences stay above those of the old cluster. Give every founder the same number
-    #[arg(long, value_name = "COUNT", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=1 << 48))]
+    #[arg(long, value_name = "COUNT", default_value_t = SKIPPED, value_parser = clap::value_parser!(u64).range(..=1 << 48))]
     skip: u64,
     /// Make no new cluster: delete the log of this lost shard in the directory of a stopped host, and begin it again with the keys of
     /// its slots. Do so on all its hosts
@@ -100,7 +102,7 @@ pub(super) fn run(words: impl Iterator<Item = OsString>) -> Result<(), End> {
             }
             check_log(old, &options, (position, &state), upto)?;
             let replayed = read_log(old, &options, Some(state), upto)?;
-            warn_of_damage(&replayed, upto);
+            check_damage(&replayed, upto)?;
             (replayed.position, replayed.state)
         }
     };
@@ -110,28 +112,30 @@ pub(super) fn run(words: impl Iterator<Item = OsString>) -> Result<(), End> {
         let why = format!("--until {upto}: the log ends at position {position}");
         return Err(End::new(78, why));
     }
-    let position = position.plus(arguments.skip);
+    let index = position.plus(arguments.skip);
     let created = with_log!(settings.log, Log, config => {
-        create_from_state::<Log, KvStore>(&dir, (cluster, id), &config, (position, state.1))
+        create_from_state::<Log, KvStore>(&dir, (cluster, id), &config, (index, state.1))
     });
     created.map_err(|error| End::new(error.exit_code(), error))?;
     say!(
-        "position={position} cluster={cluster} id={id} data={}\nprotocol={}",
+        "position={position} index={index} cluster={cluster} id={id} data={}\nprotocol={}",
         dir.display(),
         settings.server.policy.protocol
     );
     Ok(())
 }
 
-/// Warns if damage has ended a replay before `upto`. It is no error, because a copy of a running member may end in an incomplete record.
-fn warn_of_damage(replayed: &StoppedMember<KvStore>, upto: Position) {
+/// Fails if damage has ended a replay before `upto`.
+fn check_damage(replayed: &StoppedMember<KvStore>, upto: Position) -> Result<(), End> {
     let position = replayed.position;
     if let Some(damage) = replayed.damage.as_ref().filter(|_| position < upto) {
-        let _ = writeln!(
-            stderr(),
-            "quorate-kv: writes after position {position} may be missing: {damage}"
+        let why = format!(
+            "writes after position {position} may be missing: {damage}. Nothing was changed: \
+             replay another member, or accept that with --until {position}"
         );
+        return Err(End::new(65, why));
     }
+    Ok(())
 }
 
 /// Fails unless the log in `dir` holds all writes between the backup and `upto`.

@@ -121,16 +121,7 @@ fn a_prepared_directory_is_filled_with_private_files_and_a_higher_index() {
     fs::create_dir_all(real.join("restore.unfinished/left")).unwrap();
     fs::set_permissions(&real, fs::Permissions::from_mode(0o750)).unwrap();
     symlink(&real, &link).unwrap();
-    let restore = [
-        "restore",
-        text(&file),
-        "--id",
-        "1",
-        "--data",
-        text(&link),
-        "--skip",
-        "5000",
-    ];
+    let restore = ["restore", text(&file), "--id", "1", "--data", text(&link)];
     succeed(&restore);
     assert_eq!(run(&restore).status.code(), Some(78), "it is not empty");
     let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
@@ -142,7 +133,7 @@ fn a_prepared_directory_is_filled_with_private_files_and_a_higher_index() {
     member.until("GET a\n", "$1\r\n1\r\n");
     let said = member.ask("SET a 2\nQUORATE INDEX\n");
     let index = said.trim_start_matches("+OK\r\n:").trim_end();
-    assert!(index.parse::<u64>().unwrap() > 5000, "{said}");
+    assert!(index.parse::<u64>().unwrap() > 1 << 36, "{said}");
 }
 
 #[test]
@@ -170,23 +161,25 @@ fn primary_backup_is_restored_without_its_protocol_and_its_founders() {
 }
 
 #[test]
-fn a_replay_of_a_damaged_log_warns_of_missing_writes() {
+fn a_replay_of_a_damaged_log_fails_unless_its_end_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let [old, file] = ["old", "file"].map(|name| dir.path().join(name));
     let member = Member::start(1, &old, &ANY);
     member.until("SET a 1\n", "+OK\r\n");
     succeed(&["backup", &member.client, text(&file)]);
     member.stop();
-    let warns = |name| {
+    let replay = |name, more: &[&str]| {
         let new = dir.path().join(name);
         let replay = ["restore", text(&file), "--replay", text(&old)];
-        let ended = run(&[&replay[..], &["--id", "1", "--data", text(&new)]].concat());
-        assert!(ended.status.success());
-        String::from_utf8_lossy(&ended.stderr).contains("may be missing")
+        run(&[&replay[..], &["--id", "1", "--data", text(&new)], more].concat())
     };
-    assert!(!warns("whole"));
+    assert!(replay("whole", &[]).status.success());
     fs::remove_file(old.join("watermark")).unwrap();
-    assert!(warns("damaged"));
+    let refused = replay("damaged", &[]);
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert_eq!(refused.status.code(), Some(65), "{said}");
+    let end = said.split_whitespace().last().unwrap();
+    assert!(replay("damaged", &["--until", end]).status.success());
 }
 
 pub(crate) fn write_golden(file: &Path, digits: &str) {

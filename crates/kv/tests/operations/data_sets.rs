@@ -175,12 +175,25 @@ fn each_data_set_is_saved_loaded_measured_and_recovered_by_itself() {
     let said = succeed(&recover);
     assert!(said.contains("slots 8192-16383 of database 1 are missing"));
     assert!(said.contains("left out: shard-9 in"), "{said}");
+    let (position, half) = (
+        said.split_whitespace().nth_back(2).unwrap(),
+        path(dir.path(), "half"),
+    );
+    let accept = [&recover[..], &["--accept", position, "--to", &half]].concat();
+    assert!(fail(78, &accept).contains("--incomplete"));
+    succeed(&[&accept[..], &["--slots", "0-8191"]].concat());
     assert!(fail(78, &["recover", &old, "--database", "3"]).contains("If it was made later"));
 
     // What has no entry at all can be restored, too.
     remove_shard(old.as_ref(), 1);
     let [empty, blank] = ["empty", "blank"].map(|name| path(dir.path(), name));
-    succeed(&[&recover[..], &["--accept", "0", "--to", &empty]].concat());
+    succeed(
+        &[
+            &recover[..],
+            &["--accept", "0", "--to", &empty, "--incomplete"],
+        ]
+        .concat(),
+    );
     succeed(
         &[
             &["restore", &empty, "--id", "1", "--data", &blank][..],
@@ -345,12 +358,12 @@ fn a_wiped_host_gets_its_shard_back_and_a_lost_shard_is_replaced() {
         assert!(fail(78, &partly).contains("only 0-8191"));
         let wrong = [&["restore", &other, "--replace-shard", "1"][..], &settings].concat();
         assert!(fail(78, &wrong).contains("holds database 0"));
-        let restore = ["restore", &file, "--replace-shard", "1", "--skip", "1000"];
+        let restore = ["restore", &file, "--replace-shard", "1"];
         succeed(&[&restore[..], &settings].concat());
         hosts.run_founder(id, &[]);
     }
     hosts.shows(0, "102 ok");
-    assert!(number(hosts.host(2), "SELECT 1\nSET b 2\nQUORATE INDEX\n") > fence + 900);
+    assert!(number(hosts.host(2), "SELECT 1\nSET b 2\nQUORATE INDEX\n") > fence + (1 << 35));
 
     // As a new cluster, that part serves all slots. `foo` is in the upper half.
     let new = format!("{part}.restored");
