@@ -149,6 +149,13 @@ pub trait StateMachine: Sized + Send + 'static {
         marked_cbor(stored).or_else(|| postcard::from_bytes(stored).ok())
     }
 
+    /// Returns `true` if it knows that the old commands which it has run again have the results that
+    /// a former build gave them. No other member has to confirm its state then.
+    #[doc(hidden)]
+    fn confirms_replay(&self) -> bool {
+        false
+    }
+
     /// Returns [`Self::restore`], or its substitute if the type alone does not tell the machine.
     #[doc(hidden)]
     fn snapshot_reader(&self) -> Restorer<Self> {

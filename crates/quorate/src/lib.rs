@@ -80,6 +80,8 @@ pub use quorate_core::{
     ReadStamp, ReplicationMode, RequestError, Restorer, RoleKind, SnapshotSource, StateMachine,
     Timestamp, TypedStateMachine, decode_command, encode_command,
 };
+#[doc(hidden)]
+pub use quorate_node::runtime::system::is_simulated;
 pub use quorate_node::{
     Applied, ClusterEnd, HistoryId, Host, HostConfig, HostError, LogConfig, Node, NodeConfig,
     OrderError, Session, SessionConfig, StopReason, random,

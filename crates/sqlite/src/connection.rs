@@ -5,16 +5,18 @@ use std::sync::Arc;
 use rusqlite::config::DbConfig;
 use rusqlite::hooks::AuthContext;
 use rusqlite::limits::Limit;
-use rusqlite::types::ToSqlOutput;
 use rusqlite::{OpenFlags, StatementStatus};
 
 use crate::error::clear_system_error;
 use crate::guard::{Guard, Phase, STEPS_PER_LOOK};
+use crate::rules::Rules;
 use crate::vfs::Vfs;
 use crate::{Output, SqlError, Statement, Value, memory, rules};
 
 /// Largest text, blob or row, in bytes.
 pub(crate) const VALUE_BYTES_MAX: i32 = 16 << 20;
+/// The last inserted row id before any insert, from the fourth rules on. No row can have it.
+pub(crate) const NO_INSERT: i64 = i64::MAX;
 /// Bytes that each value of a result counts beside its text or blob.
 const VALUE_OVERHEAD: usize = 16;
 /// Number of compiled statements that a connection keeps.
@@ -61,7 +63,7 @@ impl Connection {
         flags.set(OpenFlags::SQLITE_OPEN_CREATE, may_create);
         #[allow(unsafe_code, reason = "SQLite does not own the VFS")]
         // SAFETY: `Self` holds the VFS, and drops `raw` first.
-        let raw = unsafe { vfs.connect(flags) }?;
+        let mut raw = unsafe { vfs.connect(flags) }?;
         raw.set_prepared_statement_cache_capacity(CACHED_MAX);
         raw.set_limit(Limit::SQLITE_LIMIT_LENGTH, VALUE_BYTES_MAX)?;
         raw.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;
@@ -146,6 +148,7 @@ impl Connection {
             let mut notes = self.guard.notes();
             rules::check_statement(statement, notes.rules)?;
             notes.is_pragma = !is_about_rows && statement.begins_with(&["pragma"]);
+            notes.is_explain = !is_about_rows && statement.begins_with(&["explain"]);
         }
         let sql = &statement.sql;
         if !is_about_rows {
@@ -184,9 +187,8 @@ impl Connection {
             )));
         }
         for (number, value) in (1_usize..).zip(params) {
-            let value = ToSqlOutput::Borrowed(value.borrowed());
             compiled
-                .raw_bind_parameter(number, value)
+                .raw_bind_parameter(number, value.borrowed())
                 .map_err(SqlError::of)?;
         }
         // SQLite would go on counting from the earlier runs, which a restarted copy has not had.
@@ -205,18 +207,15 @@ impl Connection {
             Ok(())
         })?;
         // Only now, because running compiles it again if the schema has changed.
-        output.columns = compiled
-            .column_names()
-            .into_iter()
-            .map(str::to_owned)
-            .collect();
+        output.columns = compiled.column_names().map(str::to_owned).collect();
         Ok(output)
     }
 
-    /// Sets `last_insert_rowid()` to zero, as it is on a copy that has just opened the database.
+    /// Resets the last inserted row id, which a copy that has just opened the database lacks.
     #[allow(unsafe_code, reason = "rusqlite has no method for it")]
-    pub(crate) fn forget_last_insert(&self) {
+    pub(crate) fn forget_last_insert(&self, rules: Rules) {
+        let id = if rules < Rules::Fourth { 0 } else { NO_INSERT };
         // SAFETY: The handle is open as long as `raw` exists, and no other thread can use it.
-        unsafe { rusqlite::ffi::sqlite3_set_last_insert_rowid(self.raw.handle(), 0) }
+        unsafe { rusqlite::ffi::sqlite3_set_last_insert_rowid(self.raw.handle(), id) }
     }
 }

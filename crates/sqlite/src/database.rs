@@ -2,7 +2,7 @@
 
 use std::marker::PhantomData;
 
-use quorate::{Applied, Client, ReadLevel, ReadOptions};
+use quorate::{Applied, Client, ErrorKind, ReadLevel, ReadOptions};
 use serde::de::DeserializeOwned;
 
 use crate::rules::Rules;
@@ -52,7 +52,7 @@ impl Database {
         self.send(Command::transaction(statements.into())?).await
     }
 
-    async fn send(&self, command: Command) -> Result<Applied<Vec<Output>>, Error> {
+    pub(crate) async fn send(&self, command: Command) -> Result<Applied<Vec<Output>>, Error> {
         let version = match command.rules() {
             Rules::First => 0,
             later => later as u16,
@@ -130,8 +130,8 @@ impl Database {
     /// # Errors
     /// As [`Self::execute`]. The migrations before the one that has failed stay applied.
     /// [`SqlError::Refused`] if the list differs from what was applied. A list that only lacks the
-    /// latest migrations succeeds, because an older program has such a list. If the database is
-    /// in use, the last migration is also refused if it would let each write of some kind fail.
+    /// latest migrations succeeds, because an older program has such a list. The last
+    /// migration is also refused if the list would let each write of some kind fail.
     ///
     /// # Cancel safety
     /// A cancelled call may still apply the migration that it has sent. It is safe to repeat.
@@ -173,6 +173,10 @@ impl Database {
             return Err(SqlError::Invalid(why).into());
         }
         let mut state = self.state().await?;
+        if state.is_none() {
+            self.await_switch().await?;
+            state = self.state().await?;
+        }
         while state.is_none() {
             let applied = self.applied().await?;
             // The log may have switched, and that count may be of another program's list.
@@ -197,6 +201,18 @@ impl Database {
             if state.hashes_of(migrations, former) == hashes {
                 return outcome;
             }
+        }
+    }
+
+    /// Waits until a new log has the rules that are in force in its cluster, if these are later ones.
+    async fn await_switch(&self) -> Result<(), Error> {
+        let nothing = Work::Migration {
+            earlier: Vec::new(),
+            script: None,
+        };
+        match self.send(Command::Since(Rules::Second, nothing)).await {
+            Err(Error::Log(error)) if error.kind() == ErrorKind::Version => Ok(()),
+            outcome => outcome.map(drop),
         }
     }
 

@@ -197,13 +197,13 @@ impl SqlError {
             }
             other => return Self::Invalid(other.to_string()),
         };
-        match code.extended_code & 0xff {
+        match code.extended_code.get() & 0xff {
             ffi::SQLITE_CONSTRAINT => Self::Constraint(text),
             ffi::SQLITE_TOOBIG => Self::Limit(text),
             ffi::SQLITE_NOMEM if memory::is_limit() => Self::Limit(TOO_BIG.into()),
             ffi::SQLITE_FULL if !HAS_FAILED_WRITE.get() => Self::Limit(USED_UP.into()),
             // A statement can cause this, for example by deleting text that FTS5 has not indexed.
-            _ if code.extended_code == ffi::SQLITE_CORRUPT_VTAB => Self::Invalid(format!(
+            _ if code.extended_code.get() == ffi::SQLITE_CORRUPT_VTAB => Self::Invalid(format!(
                 "a virtual table does not fit its contents: rebuild it ({text})"
             )),
             // A virtual table has got a name by which it would own a table with a trigger.

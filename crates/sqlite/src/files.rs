@@ -6,7 +6,7 @@ use std::path::Path;
 
 use quorate::Cluster;
 use rusqlite::{Connection, OpenFlags, OptionalExtension};
-use tempfile::{NamedTempFile, TempDir};
+use tempfile::NamedTempFile;
 
 use crate::checksums::DatabaseChecksums;
 use crate::digest::quoted;
@@ -39,14 +39,12 @@ pub fn export(backup: impl AsRef<Path>, kind: &str, file: impl AsRef<Path>) -> i
 /// Writes a `backup` of a plain SQLite `file`, from which [`Cluster::restore`] creates a log. `kind`
 /// is as for [`export`]. It blocks on the disk.
 ///
-/// It logs a warning for columns whose times have a `T` before the hour. They can be read, but
-/// as text they do not compare with bound times, which have a space there.
-///
 /// # Errors
 /// Those of the file system, and `InvalidData` if the database is damaged or cannot be replicated.
-/// The message lists the tables, views and triggers that would fail later.
+/// The message lists the tables, views and triggers that would fail later. For times with a `T`
+/// before the hour, which do not compare with bound times, it has the `UPDATE` that converts them.
 pub fn import(file: impl AsRef<Path>, kind: &str, backup: impl AsRef<Path>) -> io::Result<()> {
-    import_file(file.as_ref(), kind, backup.as_ref(), None)
+    import_with(file, kind, backup, ImportOptions::default())
 }
 
 /// [Imports](import) a file that has had exactly these `migrations`, by whatever tool.
@@ -61,16 +59,39 @@ pub fn import_migrated(
     backup: impl AsRef<Path>,
     migrations: &[&str],
 ) -> io::Result<()> {
-    import_file(file.as_ref(), kind, backup.as_ref(), Some(migrations))
+    let options = ImportOptions {
+        migrations: Some(migrations),
+        ..ImportOptions::default()
+    };
+    import_with(file, kind, backup, options)
 }
 
-fn import_file(
-    file: &Path,
+/// Settings of [`import_with`].
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct ImportOptions<'a> {
+    /// The migrations that the file has had, as for [`import_migrated`].
+    pub migrations: Option<&'a [&'a str]>,
+    /// `true` to accept times with a `T`, for a program that binds its times as such texts.
+    pub keeps_times: bool,
+}
+
+/// [Imports](import) a file with these settings.
+///
+/// # Errors
+/// As [`import`].
+pub fn import_with(
+    file: impl AsRef<Path>,
     kind: &str,
-    backup: &Path,
-    migrations: Option<&[&str]>,
+    backup: impl AsRef<Path>,
+    options: ImportOptions<'_>,
 ) -> io::Result<()> {
-    let folder = TempDir::new_in(folder_of(backup))?;
+    let backup = backup.as_ref();
+    #[cfg_attr(not(unix), expect(unused_mut))]
+    let mut builder = tempfile::Builder::new();
+    #[cfg(unix)]
+    builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+    let folder = builder.tempdir_in(folder_of(backup))?;
     let source = Connection::open_with_flags(file, OpenFlags::SQLITE_OPEN_READ_ONLY);
     let copy = folder.path().join(DATABASE);
     copy_pages(
@@ -89,7 +110,7 @@ fn import_file(
     machine.writer.assume_freed(0);
     let stack = machine.writer.schema_stack;
     stack
-        .run(|| adopt(&mut machine.writer, migrations))
+        .run(|| adopt(&mut machine.writer, options))
         .map_err(invalid)?;
     Cluster::backup_machine(&machine, kind, backup).map_err(io::Error::other)
 }
@@ -108,8 +129,9 @@ fn refuse_any(findings: &[String]) -> Result<(), Box<dyn Error + Send + Sync>> {
 /// Checks an imported database, and sets the state with which its log begins.
 fn adopt(
     writer: &mut Writer,
-    migrations: Option<&[&str]>,
+    options: ImportOptions<'_>,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let migrations = options.migrations;
     if schema::checks_clock(&writer.connection)? {
         writer.state.keeps_replaced_dates = true;
         writer.reconnect()?;
@@ -120,18 +142,27 @@ fn adopt(
     }
     refuse_any(&portability::findings(&writer.connection)?)?;
     check(writer)?;
-    let columns = portability::columns_with_other_times(&writer.connection)?;
-    if !columns.is_empty() {
-        tracing::warn!(
-            ?columns,
-            "imported times have a `T` where a bound time has a space, so they compare wrongly \
-             with parameters: set each column to `replace(column, 'T', ' ')`"
-        );
+    if !options.keeps_times {
+        check_times(writer)?;
     }
     if writer.connection.own("PRAGMA user_version")? > 0 {
         writer.state.has_foreign_version = migrations.is_none();
     }
     Ok(())
+}
+
+fn check_times(writer: &Writer) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let updates = portability::updates_of_times(&writer.connection)?;
+    if updates.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "its times have a `T` where a bound time has a space, so they would compare wrongly. If \
+         your program binds such texts itself, set `ImportOptions::keeps_times`. Otherwise, run \
+         this on the file first:\n{}",
+        updates.join("\n")
+    )
+    .into())
 }
 
 /// Checks that a database has nothing that a write could not have put there.

@@ -8,12 +8,12 @@ use std::sync::{Arc, LazyLock, Mutex};
 
 use quorate::ApplyContext;
 use rusqlite::functions::{Context, FunctionFlags};
-use rusqlite::types::{ToSqlOutput, Value as Owned, ValueRef};
+use rusqlite::types::{Value as Owned, ValueRef};
 use rusqlite::{Result, params_from_iter};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::connection::{Connection, VALUE_BYTES_MAX};
+use crate::connection::{Connection, NO_INSERT, VALUE_BYTES_MAX};
 use crate::guard::{Guard, lock, too_much_work};
+use crate::random::Generator;
 use crate::rules::Rules;
 use crate::state::State;
 use crate::{SqlError, Value, math, rules};
@@ -40,26 +40,22 @@ const STEPS_OF_TIME: u64 = 50;
 #[derive(Default)]
 pub(crate) struct Sources {
     millis: u64,
-    position: u64,
-    drawn: u64,
+    generator: Generator,
     /// The first calls on time with their results. A `WHERE` clause repeats its call for each row.
     known: Vec<(&'static str, Vec<Value>, Owned)>,
 }
 
 impl Sources {
-    pub(crate) fn of(at: ApplyContext) -> Self {
+    pub(crate) fn new(at: ApplyContext, generator: Generator) -> Self {
         Self {
             millis: at.time.as_millis(),
-            position: at.position.get(),
-            drawn: 0,
+            generator,
             known: Vec::new(),
         }
     }
 
-    fn draw(&mut self) -> [u8; 8] {
-        self.drawn += 1;
-        let counter = [self.position, self.drawn].map(u64::to_le_bytes);
-        xxh3_64_with_seed(counter.as_flattened(), self.millis).to_le_bytes()
+    fn draw(&mut self, guard: &Guard) -> Result<[u8; 8]> {
+        self.generator.draw().map_err(|why| guard.refuse(why))
     }
 }
 
@@ -113,9 +109,16 @@ pub(crate) fn replace(
     define(
         "random",
         0,
-        Box::new(|_, _, sources| Ok(i64::from_le_bytes(sources.draw()).max(-i64::MAX).into())),
+        Box::new(|_, guard, sources| {
+            Ok(i64::from_le_bytes(sources.draw(guard)?)
+                .max(-i64::MAX)
+                .into())
+        }),
     )?;
     define("randomblob", 1, Box::new(random_blob))?;
+    if state.rules >= Rules::Fourth {
+        define("last_insert_rowid", 0, Box::new(last_insert_rowid))?;
+    }
     // Otherwise, the built-in functions get the time of the log from the VFS.
     if state.rules == Rules::First || state.keeps_replaced_dates {
         for (name, built_in) in ON_TIME {
@@ -136,6 +139,16 @@ pub(crate) fn replace(
     Ok(())
 }
 
+#[allow(unsafe_code, reason = "rusqlite has no safe way to the connection")]
+fn last_insert_rowid(call: &Context<'_>, guard: &Guard, _: &mut Sources) -> Result<Owned> {
+    // SAFETY: The reference stays on this thread, and ends within the call.
+    let id = unsafe { call.get_connection() }?.last_insert_rowid();
+    if id == NO_INSERT {
+        return Err(guard.refuse(rules::refused(rules::EARLIER_CALL)));
+    }
+    Ok(id.into())
+}
+
 fn random_blob(call: &Context<'_>, guard: &Guard, sources: &mut Sources) -> Result<Owned> {
     let length = match call.get_raw(0) {
         ValueRef::Integer(length) => length,
@@ -153,7 +166,7 @@ fn random_blob(call: &Context<'_>, guard: &Guard, sources: &mut Sources) -> Resu
     }
     let mut blob = vec![0; length as usize];
     for part in blob.chunks_mut(8) {
-        part.copy_from_slice(&sources.draw()[..part.len()]);
+        part.copy_from_slice(&sources.draw(guard)?[..part.len()]);
     }
     Ok(blob.into())
 }
@@ -250,7 +263,7 @@ fn evaluate(sql: &str, arguments: &[ValueRef<'_>]) -> Result<Value> {
             let opened = rusqlite::Connection::open_in_memory()?;
             cell.get_or_init(|| opened)
         };
-        let arguments = params_from_iter(arguments.iter().copied().map(ToSqlOutput::Borrowed));
+        let arguments = params_from_iter(arguments);
         plain
             .prepare_cached(sql)?
             .query_row(arguments, |row| row.get_ref(0).map(Value::of))

@@ -78,6 +78,8 @@ pub(crate) struct Notes {
     pub(crate) changes_schema: bool,
     /// `true` if the client's statement is itself a `PRAGMA`.
     pub(crate) is_pragma: bool,
+    /// `true` if it is an `EXPLAIN`, which runs nothing.
+    pub(crate) is_explain: bool,
     /// `true` if its plan may depend on the time at which it was compiled.
     pub(crate) has_dated_plan: bool,
     /// `true` if the connection may remember something that a new one would not know.

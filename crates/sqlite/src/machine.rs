@@ -11,7 +11,7 @@ use quorate::{
     RequestError, StateMachine,
 };
 
-use crate::build_name::BUILD_NAME;
+use crate::build_name::{self, BUILD_NAME};
 use crate::checksums::{DAMAGED, DatabaseChecksums, USUAL_PAGE_BYTES};
 use crate::disk_space::free_bytes;
 use crate::readers::Readers;
@@ -19,9 +19,10 @@ use crate::rules::Rules;
 use crate::snapshot::{Snapshot, write_pages};
 use crate::state::{STATE_QUERY, State, VERSION_QUERY};
 use crate::statement::Command;
+use crate::tokens::mentions;
 use crate::vfs::{Vfs, with_time};
 use crate::writer::Writer;
-use crate::{Output, SqlError, Statement, closed, scratch};
+use crate::{Output, SqlError, Statement, closed, random, scratch};
 
 /// Name of the database in its folder.
 pub(crate) const DATABASE: &str = "database.sqlite";
@@ -41,6 +42,8 @@ pub struct Sqlite {
     pub(crate) writer: Writer,
     vfs: Arc<Vfs>,
     failure: Option<String>,
+    /// `true` if the former build of SQLite may have given one of its commands another result.
+    may_differ: bool,
 }
 
 impl Sqlite {
@@ -59,6 +62,7 @@ impl Sqlite {
             readers: Readers::new(Arc::clone(&vfs)),
             vfs,
             failure: None,
+            may_differ: false,
         })
     }
 
@@ -75,7 +79,7 @@ impl Sqlite {
     fn answer_on_state(&self, query: &Statement) -> Option<Output> {
         let state = &self.writer.state;
         (query.sql == STATE_QUERY && state.rules > Rules::First).then(|| Output {
-            values: vec![vec![state.encode().into()]],
+            values: vec![vec![state.encode_for_clients().into()]],
             ..Output::default()
         })
     }
@@ -92,10 +96,15 @@ impl StateMachine for Sqlite {
     const HASHES_VALUES: bool = false;
 
     fn apply(&mut self, at: ApplyContext, command: &[u8]) -> Self::Reply {
-        let command = Command::decode(command).ok_or_else(|| SqlError::Host(UNKNOWN.into()));
-        let reply =
-            command.and_then(|command| with_time(at.time, || self.writer.apply(at, &command)));
+        self.may_differ |= self.writer.connection.guard.notes().schema.has_r_tree();
+        let reply = match Command::decode_with_key(command) {
+            Some((command, key)) => with_time(at.time, || self.writer.apply(at, &command, key)),
+            None => Err(SqlError::Host(UNKNOWN.into())),
+        };
         let reply = self.vfs.unless_damaged(reply);
+        // One migration can create an R-tree, copy from it, and drop it.
+        self.may_differ |= self.writer.has_new_schema && mentions(command, "rtree");
+        self.may_differ |= reply.as_ref().is_err_and(build_name::is_new_limit);
         if std::mem::take(&mut self.writer.has_new_schema) {
             // An open connection notices no new statistics, and its `EXPLAIN` no new schema.
             self.readers = Readers::new(Arc::clone(&self.vfs));
@@ -152,7 +161,8 @@ impl StateMachine for Sqlite {
         // Stored logs also have switches to the second rules.
         let rules = match version {
             2 => Rules::Second,
-            _ => Rules::Third,
+            3 => Rules::Third,
+            _ => Rules::Fourth,
         };
         if let Err(failure) = self.vfs.unless_damaged(self.writer.switch(rules)) {
             self.failure = Some(failure.to_string());
@@ -209,6 +219,10 @@ impl ClusterMachine for Sqlite {
             .answer(&query, self.writer.schema_stack)
     }
 
+    fn accept_command(command: Bytes) -> Result<Bytes, RequestError> {
+        Ok(Command::with_key(command, random::draw_key))
+    }
+
     fn reports_damage(answer: &Self::Answer) -> bool {
         matches!(answer, Err(SqlError::Host(why)) if why == DAMAGED)
     }
@@ -228,6 +242,10 @@ impl DiskMachine for Sqlite {
 
     fn build() -> Option<String> {
         Some(BUILD_NAME.clone())
+    }
+
+    fn agrees_with_build(&self, former: &str) -> bool {
+        !self.may_differ && build_name::succeeds(former)
     }
 
     fn open(_: &LogContext, folder: &Path) -> io::Result<Self> {

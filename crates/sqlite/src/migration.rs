@@ -10,6 +10,7 @@ use crate::digest::quoted;
 use crate::guard::lock;
 use crate::rules::Rules;
 use crate::schema::module_of;
+use crate::script::is_bracket;
 use crate::state::{hash_migration, hash_plain_text};
 use crate::tokens::{Token, starts_like, statements, tokens};
 use crate::writer::{RESULT_BYTES_MAX, Writer};
@@ -59,7 +60,10 @@ const DUMP_HEADS: [&str; 2] = [
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Checks {
     Usual,
-    /// It also has to end its transaction, and must not make a write to a table fail.
+    /// It must not make a write to a table fail. From the fourth rules on, neither must the
+    /// earlier migrations of its list.
+    Writable,
+    /// It also has to end its transaction.
     Strict,
 }
 
@@ -82,7 +86,6 @@ pub(crate) struct DumpedTable {
 impl Step {
     /// Reads a statement of the migration with this `number`.
     pub(crate) fn of(sql: &str, number: i64, rules: Rules) -> Self {
-        const KINDS: [&str; 5] = ["deferred", "immediate", "exclusive", "transaction", ";"];
         let mut words = tokens(sql);
         let Some(first) = words.next() else {
             return Self::Skip;
@@ -100,8 +103,7 @@ impl Step {
                 _ => Self::Run,
             };
         }
-        // After a forgotten semicolon, the next statement must not be skipped, too.
-        if (first.names(&["begin", "commit", "end"]) && words.all(|word| word.names(&KINDS)))
+        if is_bracket(sql, &["begin", "commit", "end"])
             || starts_like(
                 sql,
                 "CREATE TABLE IF NOT EXISTS sqlite_sequence(name, seq);",
@@ -165,9 +167,10 @@ impl DumpedTable {
 impl Writer {
     /// Does [`Self::migrate_checked`] for the last migration of a list.
     pub(crate) fn migrate_last(&mut self, earlier: &[u64], script: &str) -> Result<(), SqlError> {
-        // A list that has created databases under the second rules has to go on creating them.
         let checks = if self.state.is_in_use {
             Checks::Strict
+        } else if self.state.rules >= Rules::Fourth {
+            Checks::Writable
         } else {
             Checks::Usual
         };
@@ -204,52 +207,15 @@ impl Writer {
         self.state.digest = xxh3_64_with_seed(&hash.to_le_bytes(), self.state.digest);
     }
 
-    /// Runs the migration that is due, on a connection of its own. Its temporary tables and its
-    /// settings end with that connection.
+    /// Runs the migration that is due.
     pub(crate) fn run_migration(
         &mut self,
         number: i64,
         script: &str,
         checks: Checks,
     ) -> Result<(), SqlError> {
-        let in_migration = |error: SqlError| error.within(&format!("migration {number}"));
-        rules::check_text(script).map_err(in_migration)?;
+        self.state.findings_before_list = self.run_alone(Some(number), script, checks)?;
         let has_third_rules = self.state.rules >= Rules::Third;
-        let is_dump = DUMP_HEADS.iter().any(|head| starts_like(script, head));
-        if checks == Checks::Strict || (has_third_rules && is_dump) {
-            check_is_whole(script).map_err(in_migration)?;
-        }
-        self.reconnect()?;
-        // Otherwise, replacing a table by a new one would delete all rows that refer to it.
-        self.set("foreign_keys", false)?;
-        self.limit_temporary_tables()?;
-        self.connection.guard.notes().changes_schema = true;
-        self.commit(self.counted_bytes(), |this| {
-            let former_findings = match checks {
-                Checks::Usual => None,
-                Checks::Strict => Some(portability::failing_writes(&this.connection)?),
-            };
-            this.connection.guard.notes().migrated_tables = Some(BTreeSet::new());
-            let former_tables = this.connection.texts(TABLES)?;
-            let mut room = Room::new(RESULT_BYTES_MAX);
-            let mut dumped = Vec::new();
-            for (count, (offset, sql)) in (1..).zip(statements(script)) {
-                let step = Step::of(sql, number, this.state.rules);
-                this.run_step(step, sql, &mut dumped, &mut room).map_err(|error| {
-                    let line = 1 + script[..offset].matches('\n').count();
-                    let words = sql.split_ascii_whitespace().collect::<Vec<_>>().join(" ");
-                    rules::explain(error).within(&format!("migration {number}, statement {count}, line {line}: {words:.QUOTED_MAX$}"))
-                })?;
-            }
-            this.declare(&mut dumped).map_err(in_migration)?;
-            virtual_tables::check_references(&this.connection).map_err(in_migration)?;
-            this.check_migrated_keys(&former_tables).map_err(in_migration)?;
-            if let Some(former) = former_findings {
-                this.check_writes(&former).map_err(in_migration)?;
-            }
-            lock(&this.changes).read_schema(&this.connection)?;
-            this.set("user_version", number)
-        })?;
         let hash = hash_migration(script);
         if self.state.migrations.len() as u64 + 1 == number.unsigned_abs() {
             self.record_migration(hash);
@@ -259,6 +225,72 @@ impl Writer {
             self.state.plain_hashes.insert(hash, plain_hash);
         }
         Ok(())
+    }
+
+    pub(crate) fn load_dump(&mut self, script: &str) -> Result<(), SqlError> {
+        self.run_alone(None, script, Checks::Strict)?;
+        self.state.is_in_use = true;
+        Ok(())
+    }
+
+    /// Runs the migration with this `number`, or else a dump, on a connection of its own. Its
+    /// temporary tables and its settings end with that connection.
+    ///
+    /// Returns the findings with which a later migration of the same list has to compare.
+    fn run_alone(
+        &mut self,
+        number: Option<i64>,
+        script: &str,
+        checks: Checks,
+    ) -> Result<Option<Vec<String>>, SqlError> {
+        let name = number.map_or("the dump".to_owned(), |number| {
+            format!("migration {number}")
+        });
+        let in_script = |error: SqlError| error.within(&name);
+        rules::check_text(script).map_err(in_script)?;
+        let is_dump = DUMP_HEADS.iter().any(|head| starts_like(script, head));
+        if checks == Checks::Strict || (self.state.rules >= Rules::Third && is_dump) {
+            check_is_whole(script).map_err(in_script)?;
+        }
+        self.reconnect()?;
+        // Otherwise, replacing a table by a new one would delete all rows that refer to it.
+        self.set("foreign_keys", false)?;
+        self.limit_temporary_tables()?;
+        self.connection.guard.notes().changes_schema = true;
+        self.commit(self.counted_bytes(), |this| {
+            let mut former_findings = number.and(this.state.findings_before_list.clone());
+            let compares = checks != Checks::Usual || this.state.rules >= Rules::Fourth;
+            if compares && former_findings.is_none() {
+                former_findings = Some(portability::failing_writes(&this.connection)?);
+            }
+            this.connection.guard.notes().migrated_tables = Some(BTreeSet::new());
+            let former_tables = this.connection.texts(TABLES)?;
+            let mut room = Room::new(RESULT_BYTES_MAX);
+            let mut dumped = Vec::new();
+            for (count, (offset, sql)) in (1..).zip(statements(script)) {
+                let step = Step::of(sql, number.unwrap_or(0), this.state.rules);
+                this.run_step(step, sql, &mut dumped, &mut room)
+                    .map_err(|error| {
+                        let line = 1 + script[..offset].matches('\n').count();
+                        let words = sql.split_ascii_whitespace().collect::<Vec<_>>().join(" ");
+                        rules::explain(error).within(&format!(
+                            "{name}, statement {count}, line {line}: {words:.QUOTED_MAX$}"
+                        ))
+                    })?;
+            }
+            this.declare(&mut dumped).map_err(in_script)?;
+            virtual_tables::check_references(&this.connection).map_err(in_script)?;
+            this.check_migrated_keys(&former_tables)
+                .map_err(in_script)?;
+            if let Some(former) = former_findings.take_if(|_| checks != Checks::Usual) {
+                this.check_writes(&former).map_err(in_script)?;
+            }
+            lock(&this.changes).read_schema(&this.connection)?;
+            if let Some(number) = number {
+                this.set("user_version", number)?;
+            }
+            Ok(former_findings)
+        })
     }
 
     /// Refuses a schema in which a write would fail, unless it has failed so before.

@@ -186,38 +186,28 @@ fn check_read(table: &str, queries: &Queries) -> Result<(), SqlError> {
     }
 }
 
-/// Returns the columns, each as `table.column`, whose first rows have a time with a `T`
-/// before the hour, as sqlx stores it. As text, such a time sorts behind all bound ones of its day.
-pub(crate) fn columns_with_other_times(connection: &Connection) -> Result<Vec<String>, SqlError> {
-    const FORM: &str = "[0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9]T[0-9][0-9]:[0-9][0-9]*";
-    const TABLES: &str = "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0";
-    let mut found = Vec::new();
+/// Returns an `UPDATE` for each column that has a time with a `T` before the hour, as sqlx stores
+/// it. As text, such a time sorts behind all bound ones of its day.
+pub(crate) fn updates_of_times(connection: &Connection) -> Result<Vec<String>, SqlError> {
+    const FORM: &str = "____-__-__T__:%";
+    const TABLES: &str = "SELECT name FROM pragma_table_list \
+        WHERE schema = 'main' AND type = 'table' AND name NOT GLOB 'sqlite_*' ORDER BY name";
+    let mut updates = Vec::new();
     for [table] in connection.texts(TABLES)? {
-        let name = quoted(&table);
-        for [_, column] in connection.texts(&format!("PRAGMA table_info({name})"))? {
+        let table = quoted(&table);
+        for [_, column] in connection.texts(&format!("PRAGMA table_info({table})"))? {
             let value = quoted(&column);
-            let any = format!(
-                "SELECT 'yes' FROM (SELECT typeof({value}) = 'text' AND {value} GLOB '{FORM}' \
-                 AS has_form FROM {name} LIMIT 1000) WHERE has_form"
+            let is_time = format!(
+                "typeof({value}) = 'text' AND {value} LIKE '{FORM}' AND instr({value}, 'T') \
+                 AND date({value}) NOT NULL"
             );
+            let any = format!("SELECT 'yes' FROM {table} WHERE {is_time} LIMIT 1");
             if !connection.texts::<1>(&any)?.is_empty() {
-                found.push(format!("{table}.{column}"));
+                updates.push(format!(
+                    "UPDATE {table} SET {value} = replace({value}, 'T', ' ') WHERE {is_time};"
+                ));
             }
         }
     }
-    Ok(found)
-}
-
-#[test]
-fn times_as_sqlx_stores_them_are_found() -> Result<(), Box<dyn std::error::Error>> {
-    let folder = tempfile::tempdir()?;
-    let checksums = crate::checksums::DatabaseChecksums::new(4096);
-    let vfs = crate::vfs::Vfs::new(folder.path().join("db"), checksums)?;
-    let writer = crate::writer::Writer::open(&vfs, crate::state::State::default())?;
-    writer.connection.raw.execute_batch(
-        "CREATE TABLE t (a, b, c);
-         INSERT INTO t VALUES (7, NULL, 'T'), (datetime(), '2001-09-09T01:46:40+00:00', x'00')",
-    )?;
-    assert_eq!(columns_with_other_times(&writer.connection)?, ["t.b"]);
-    Ok(())
+    Ok(updates)
 }

@@ -20,17 +20,19 @@ pub(crate) enum Rules {
     First = 1,
     /// Those of 0.1.4.
     Second = 2,
+    /// Those of 0.1.5.
     Third = 3,
+    Fourth = 4,
 }
 
 impl Rules {
-    pub(crate) const LATEST: Self = Self::Third;
+    pub(crate) const LATEST: Self = Self::Fourth;
 
     /// Returns the functions that a write cannot use, with the reasons.
     pub(crate) fn refused_functions(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::First => &FUNCTIONS,
-            Self::Second | Self::Third => &FUNCTIONS[1..],
+            Self::Second | Self::Third | Self::Fourth => &FUNCTIONS[1..],
         }
     }
 }
@@ -102,6 +104,8 @@ pub(crate) const LARGEST_ROW_ID: &str =
 pub(crate) const TIME_ZONE: &str = "'localtime' and 'utc' depend on the time zone of each host: name an offset, such as '+2 hours'";
 pub(crate) const RANK: &str =
     "`rank` and `bm25` depend on the C library of each host: use them in a query";
+pub(crate) const EARLIER_CALL: &str = "`last_insert_rowid()` and `changes()` know nothing of an \
+    earlier call: read them from its result, or put both statements into one transaction";
 const DBSTAT: &str = "`dbstat` describes the files of one host";
 const VIRTUAL_TABLES: &str =
     "a virtual table keeps a state outside the database, which differs between copies";
@@ -169,6 +173,11 @@ pub(crate) fn check_action(context: &AuthContext<'_>, notes: &Notes) -> Result<(
             pragma_name: "data_version" | "page_size",
             pragma_value: None,
         } if context.database_name == Some("main") && (is_query || !notes.is_pragma) => Ok(()),
+        // `fts5vocab` asks for this when it connects. All copies have the same.
+        AuthAction::Pragma {
+            pragma_name: "encoding",
+            pragma_value: None,
+        } if is_query || !notes.is_pragma => Ok(()),
         AuthAction::Pragma {
             pragma_name,
             pragma_value: None,
@@ -176,6 +185,9 @@ pub(crate) fn check_action(context: &AuthContext<'_>, notes: &Notes) -> Result<(
         AuthAction::Function {
             function_name: "bm25",
         } if !is_query => Err(refused(RANK)),
+        AuthAction::Function {
+            function_name: "last_insert_rowid" | "changes" | "total_changes",
+        } if is_query && !notes.is_explain => Err(refused(EARLIER_CALL)),
         AuthAction::Read {
             table_name,
             column_name: "rank",
@@ -241,7 +253,7 @@ pub(crate) fn check_statement(statement: &Statement, rules: Rules) -> Result<(),
     if statement.begins_with(&["vacuum"]) {
         return Err(refused(match rules {
             Rules::First => "`VACUUM` renumbers row ids, and cannot run in a transaction",
-            Rules::Second | Rules::Third => "`VACUUM` cannot run in a transaction: call `vacuum`",
+            _ => "`VACUUM` cannot run in a transaction: call `vacuum`",
         }));
     }
     if statement.begins_with(&[""]) {

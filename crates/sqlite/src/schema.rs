@@ -65,6 +65,11 @@ impl Schema {
         })
     }
 
+    pub(crate) fn has_r_tree(&self) -> bool {
+        let mut tables = self.virtual_tables.iter();
+        tables.any(|table| table.module == "rtree")
+    }
+
     pub(crate) fn is_full_text(&self, table: &str) -> bool {
         self.virtual_tables
             .iter()

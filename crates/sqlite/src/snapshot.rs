@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! head = version 1 (u8) | digest (u64) | length of the pages (u64)      little-endian, one chunk
-//!      | version 2 or 3 (u8) | the same two | state (postcard)          from the second rules on
+//!      | version 2 to 4 (u8) | the same two | state (postcard)          from the second rules on
 //! ```
 //! Pages are copied as they are. A dump or `VACUUM INTO` could renumber row ids.
 
@@ -195,7 +195,7 @@ pub(crate) fn write_pages(
     let rest = head.split_off(HEAD_BYTES);
     let state = match (head.get_u8(), head.get_u64_le()) {
         (1, digest) if rest.is_empty() => State::of_digest(digest),
-        (2 | 3, _) => State::decode(&rest).ok_or_else(unknown)?,
+        (2..=4, _) => State::decode(&rest).ok_or_else(unknown)?,
         _ => return Err(unknown()),
     };
     let mut chunks = chunks.peekable();

@@ -1,7 +1,7 @@
 //! The stack that SQLite needs for a statement.
 //!
-//! SQLite compiles nested queries, views, triggers and generated columns by recursion without a
-//! limit. An overflow would end all hosts of the log, and again at each start.
+//! SQLite compiles nested queries, views, triggers and generated columns by recursion, deeper than
+//! a thread's stack allows. An overflow would end all hosts of the log, and again at each start.
 
 use std::iter::Sum;
 use std::ops::Add;

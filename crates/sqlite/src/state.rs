@@ -41,6 +41,10 @@ pub(crate) struct State {
     /// From the third rules on: `true` after a transaction, or a whole list of migrations.
     #[serde(skip)]
     pub(crate) is_in_use: bool,
+    /// From the fourth rules on: the writes that failed before a list of migrations whose last one
+    /// is still to come.
+    #[serde(skip)]
+    pub(crate) findings_before_list: Option<Vec<String>>,
 }
 
 impl State {
@@ -55,7 +59,13 @@ impl State {
     /// Returns the fields that 0.1.4 knows, and behind them later ones, which 0.1.4 ignores.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let encoded = match self.bytes_before_commit {
-            _ if self.rules >= Rules::Third => {
+            _ if self.rules >= Rules::Fourth => postcard::to_vec(&(
+                self,
+                &self.plain_hashes,
+                self.is_in_use,
+                &self.findings_before_list,
+            )),
+            _ if self.rules == Rules::Third => {
                 postcard::to_vec(&(self, &self.plain_hashes, self.is_in_use))
             }
             Some(bytes) => postcard::to_vec(&(self, bytes)),
@@ -64,9 +74,19 @@ impl State {
         encoded.expect("these types serialize without failing")
     }
 
+    /// Returns what `migrate` needs, in a form that the clients of 0.1.5 can read.
+    pub(crate) fn encode_for_clients(&self) -> Vec<u8> {
+        let mut shown = self.clone();
+        shown.rules = shown.rules.min(Rules::Third);
+        shown.encode()
+    }
+
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (mut this, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
-        if this.rules >= Rules::Third {
+        if this.rules >= Rules::Fourth {
+            (this.plain_hashes, this.is_in_use, this.findings_before_list) =
+                postcard::from_bytes(rest).ok()?;
+        } else if this.rules == Rules::Third {
             (this.plain_hashes, this.is_in_use) = postcard::from_bytes(rest).ok()?;
         } else if !rest.is_empty() {
             this.bytes_before_commit = Some(postcard::from_bytes(rest).ok()?);
@@ -106,7 +126,9 @@ impl State {
         if let Some(index) = pairs.position(|(stored, listed)| stored != listed) {
             let other_way = match self.rules {
                 Rules::First | Rules::Second => "",
-                Rules::Third => ". To correct it, pass its former text to `migrate_corrected`",
+                Rules::Third | Rules::Fourth => {
+                    ". To correct it, pass its former text to `migrate_corrected`"
+                }
             };
             return Err(SqlError::Refused(format!(
                 "migration {} differs from the one that was applied: restore its text, and add \

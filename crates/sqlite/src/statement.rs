@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::ser::{Error, SerializeStruct};
 use serde::{Deserialize, Serialize, Serializer};
 
+use crate::random::Key;
 use crate::rules::Rules;
 use crate::stack::Stack;
 use crate::tokens::tokens;
@@ -158,6 +159,9 @@ impl Statement {
 ///
 /// The first two variants name no rules, and follow those that are in force at their log index. So
 /// a client can send them without knowing whether the log has switched.
+///
+/// A [`Key`] may follow. All releases ignore the bytes behind a command, and only the fourth rules
+/// use the key. So a host can add it without knowing that either.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Command {
     Transaction(Vec<Statement>),
@@ -186,6 +190,8 @@ pub(crate) enum Work {
         earlier: Vec<u64>,
         script: String,
     },
+    /// From the fourth rules on: a script that runs as a migration does, but is not counted.
+    Dump(String),
 }
 
 /// Returns the SQL and the parameters of a command from a feed or an archive, as one line for people
@@ -209,6 +215,7 @@ pub fn describe_command(command: &[u8]) -> Option<String> {
         }
         Command::Since(_, Work::Migration { .. }) => "check of the migrations".to_owned(),
         Command::Since(_, Work::Vacuum) => "vacuum".to_owned(),
+        Command::Since(_, Work::Dump(script)) => format!("dump {script:?}"),
     })
 }
 
@@ -248,9 +255,8 @@ impl Command {
             Self::Transaction(all) => !only(all, &["delete", "drop"]),
             Self::Since(_, Work::Transaction(all, _)) => !only(all, &["delete", "drop", "select"]),
             Self::Since(_, Work::Migration { script, .. }) => script.is_some(),
-            Self::Migration { .. } | Self::Since(_, Work::Vacuum | Work::LastMigration { .. }) => {
-                true
-            }
+            Self::Migration { .. }
+            | Self::Since(_, Work::Vacuum | Work::LastMigration { .. } | Work::Dump(_)) => true,
         }
     }
 
@@ -269,7 +275,8 @@ impl Command {
                     .map(|statement| Stack::of(&statement.sql))
                     .sum()
             }
-            Self::Migration { script, .. } | Self::Since(_, Work::LastMigration { script, .. }) => {
+            Self::Migration { script, .. }
+            | Self::Since(_, Work::LastMigration { script, .. } | Work::Dump(script)) => {
                 Stack::of(script)
             }
             Self::Since(_, Work::Migration { script, .. }) => {
@@ -285,12 +292,36 @@ impl Command {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        postcard::from_bytes(bytes).ok().filter(|command| {
-            !matches!(
-                command,
-                Self::Since(Rules::First, _)
-                    | Self::Since(Rules::Second, Work::LastMigration { .. })
-            )
-        })
+        Self::split(bytes).map(|(command, _)| command)
+    }
+
+    pub(crate) fn decode_with_key(bytes: &[u8]) -> Option<(Self, Option<Key>)> {
+        Self::split(bytes).map(|(command, rest)| (command, rest.try_into().ok()))
+    }
+
+    /// Returns the bytes of a command with a new key. Leaves all other bytes as they are.
+    pub(crate) fn with_key(bytes: Bytes, draw: fn() -> Option<Key>) -> Bytes {
+        let length = match Self::split(&bytes) {
+            None | Some((Self::Since(_, Work::Vacuum), _)) => return bytes,
+            Some((_, rest)) => bytes.len() - rest.len(),
+        };
+        match draw() {
+            Some(key) => [&bytes[..length], &key].concat().into(),
+            None => bytes.slice(..length),
+        }
+    }
+
+    /// Returns a command, and the bytes behind it.
+    fn split(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        postcard::take_from_bytes(bytes)
+            .ok()
+            .filter(|(command, _)| {
+                !matches!(
+                    command,
+                    Self::Since(Rules::First, _)
+                        | Self::Since(Rules::Second, Work::LastMigration { .. })
+                        | Self::Since(Rules::Second | Rules::Third, Work::Dump(_))
+                )
+            })
     }
 }

@@ -90,8 +90,8 @@ pub(crate) fn tokens(sql: &str) -> impl Iterator<Item = Token<'_>> {
 }
 
 /// Returns `true` if `sql` has these letters anywhere. That is quicker than a search for tokens.
-pub(crate) fn mentions(sql: &str, word: &str) -> bool {
-    sql.as_bytes()
+pub(crate) fn mentions(sql: impl AsRef<[u8]>, word: &str) -> bool {
+    sql.as_ref()
         .windows(word.len())
         .any(|letters| letters.eq_ignore_ascii_case(word.as_bytes()))
 }

@@ -39,7 +39,7 @@ fn fault_of_shadows(
     const TRIGGERS: &str = "SELECT 1 FROM (SELECT * FROM sqlite_schema UNION ALL SELECT * FROM temp.sqlite_schema) \
         WHERE type = 'trigger' AND tbl_name = ? COLLATE NOCASE";
     // Only the module knows which tables these options need.
-    let model = rusqlite::Connection::open_in_memory()?;
+    let mut model = rusqlite::Connection::open_in_memory()?;
     // A second statement fails, but only after it is compiled, which is enough for a pragma.
     model.authorizer(Some(|context: AuthContext<'_>| match context.action {
         AuthAction::Pragma {
@@ -167,7 +167,7 @@ pub(crate) fn remove_ranking(connection: &Connection, rules: Rules) -> Result<()
     }
     let rank = match rules {
         Rules::First | Rules::Second => fail,
-        Rules::Third => fail_if_used,
+        Rules::Third | Rules::Fourth => fail_if_used,
     };
     let mut api: *mut ffi::fts5_api = null_mut();
     let mut query = null_mut();

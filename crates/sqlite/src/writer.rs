@@ -16,12 +16,13 @@ use rusqlite::fallible_iterator::FallibleIterator;
 use rusqlite::limits::Limit;
 use rusqlite::{Batch, OptionalExtension};
 
-use crate::connection::{Connection, Room, VALUE_BYTES_MAX};
+use crate::connection::{Connection, NO_INSERT, Room, VALUE_BYTES_MAX};
 use crate::digest::{Changes, quoted};
 use crate::error::{MALFORMED, MALFORMED_SCHEMA, TOO_BIG, clear_system_error};
 use crate::functions::{self, Sources};
 use crate::guard::{Budget, Phase, WalLimit, lock, too_much_work};
 use crate::migration::Checks;
+use crate::random::{Generator, Key};
 use crate::rules::Rules;
 use crate::schema::{self, Schema};
 use crate::stack::Stack;
@@ -182,8 +183,9 @@ impl Writer {
         &mut self,
         at: ApplyContext,
         command: &Command,
+        key: Option<Key>,
     ) -> Result<Vec<Output>, SqlError> {
-        *lock(&self.sources) = Sources::of(at);
+        *lock(&self.sources) = Sources::new(at, Generator::new(self.state.rules, at, key));
         clear_system_error();
         self.limit_wal()?;
         (self.schema_stack + command.stack()).run(|| {
@@ -223,6 +225,7 @@ impl Writer {
                 self.migrate_last(earlier, script).map(no_output)
             }
             Command::Since(_, Work::Vacuum) => self.vacuum().map(no_output),
+            Command::Since(_, Work::Dump(script)) => self.load_dump(script).map(no_output),
         };
         match outcome {
             // Rare statements let SQLite damage an index, on all copies alike. Halting would be for good.
@@ -256,7 +259,7 @@ impl Writer {
                         finding == "ok" || finding.starts_with("wrong # of entries in index")
                     }
                     // Findings on pages begin so. Statements can cause the others.
-                    Rules::Second | Rules::Third => !finding.starts_with("*** in database"),
+                    _ => !finding.starts_with("*** in database"),
                 };
                 Ok(())
             });
@@ -264,7 +267,7 @@ impl Writer {
             Rules::First => is_sound && checked.is_ok(),
             // The check also fails if a generated column does. Its findings still count, because
             // damage from the time of 0.1.3 has good checksums.
-            Rules::Second | Rules::Third => is_sound && !self.vfs.is_damaged(),
+            _ => is_sound && !self.vfs.is_damaged(),
         }
     }
 
@@ -273,6 +276,13 @@ impl Writer {
         statements: &[Statement],
         requirements: &[Requirements],
     ) -> Result<Vec<Output>, SqlError> {
+        if self.state.rules >= Rules::Fourth
+            && let Some(first) = statements.first()
+            && schema::calls_changes(&first.sql)
+            && first.is_about_rows()
+        {
+            return Err(rules::refused(rules::EARLIER_CALL));
+        }
         if self.state.rules > Rules::First && self.may_see_former_changes(statements) {
             // Nothing else sets that count to zero.
             self.reconnect()?;
@@ -353,7 +363,7 @@ impl Writer {
             steps: self.limits.steps + extra,
             wal,
         });
-        connection.forget_last_insert();
+        connection.forget_last_insert(self.state.rules);
         lock(&self.changes).begin(self.state.digest);
         connection.own("BEGIN")?;
         let outcome = work(self).and_then(|result| {
@@ -465,6 +475,9 @@ impl Writer {
         let all_changes = raw.total_changes() - before;
         output.changes = raw.changes().min(all_changes);
         output.last_insert_rowid = raw.last_insert_rowid();
+        if self.state.rules >= Rules::Fourth && output.last_insert_rowid == NO_INSERT {
+            output.last_insert_rowid = 0;
+        }
         let mut changes = lock(&self.changes);
         changes.add(&all_changes.to_le_bytes());
         changes.read_rows(&self.connection)?;
@@ -600,9 +613,9 @@ fn connect(
     sources: &Arc<Mutex<Sources>>,
     changes: &Arc<Mutex<Changes>>,
 ) -> Result<Connection, SqlError> {
-    let connection = Connection::open(vfs, true).map_err(SqlError::of)?;
+    let mut connection = Connection::open(vfs, true).map_err(SqlError::of)?;
     functions::replace(&connection, state, sources).map_err(SqlError::of)?;
-    configure(&connection, Arc::clone(changes)).map_err(SqlError::of)?;
+    configure(&mut connection, Arc::clone(changes)).map_err(SqlError::of)?;
     if state.rules > Rules::First {
         time_zone::hide()?;
         let schema = Schema::read(&connection)?;
@@ -617,8 +630,8 @@ fn connect(
     Ok(connection)
 }
 
-fn configure(connection: &Connection, changes: Arc<Mutex<Changes>>) -> rusqlite::Result<()> {
-    let raw = &connection.raw;
+fn configure(connection: &mut Connection, changes: Arc<Mutex<Changes>>) -> rusqlite::Result<()> {
+    let raw = &mut connection.raw;
     raw.busy_timeout(WAL_WAIT_MAX)?;
     // A plan must not depend on the values with which a cached statement has run before.
     raw.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;

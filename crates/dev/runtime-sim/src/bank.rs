@@ -31,8 +31,9 @@ const FAILING: &str = "CREATE TABLE broken (n); UPDATE accounts SET balance = 0;
     INSERT INTO transfers (id, source) VALUES (0, 7)";
 /// Writes whose results could depend on what their connection has run before. A copy that has
 /// restarted has run less. The parameter is a size.
-const PROBES: [&str; 3] = [
-    "REPLACE INTO probes VALUES (0, changes() || last_insert_rowid() || ?) RETURNING value",
+const PROBES: [&str; 4] = [
+    "REPLACE INTO probes VALUES (0, changes() || ?) RETURNING value",
+    "REPLACE INTO probes VALUES (3, last_insert_rowid() || ?) RETURNING value",
     "REPLACE INTO probes VALUES (1, length(zeroblob(?)) || random()) RETURNING value",
     "WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM r WHERE n < 3)
         REPLACE INTO probes SELECT 2, length(hex(zeroblob(?))) FROM r RETURNING value",
@@ -210,6 +211,8 @@ impl Bank {
         let is_too_large = sql.starts_with("WITH RECURSIVE") && size > Some(64 << 10);
         match database.execute(sql, params![size]).await {
             Err(Error::Sql(SqlError::Limit(_))) if is_too_large => Ok(()),
+            // From the fourth rules on, these counters fail unless their call has set them.
+            Err(Error::Sql(SqlError::Refused(_))) if PROBES[..2].contains(&sql) => Ok(()),
             Ok(_) if is_too_large => panic!("a limit holds in each run of a statement: {sql}"),
             outcome => outcome.map(drop),
         }

@@ -32,6 +32,16 @@ pub fn random() -> u64 {
     RandomState::new().hash_one(unix_time())
 }
 
+/// Returns `true` within a simulation, where all has to follow from [`random`].
+#[doc(hidden)]
+pub fn is_simulated() -> bool {
+    #[cfg(feature = "simulation")]
+    if Process::current().is_some() {
+        return true;
+    }
+    false
+}
+
 /// Returns the time in which the host was suspended while [`std::time::Instant`] stood still. Never
 /// decreases.
 pub(crate) fn suspended() -> Duration {

@@ -17,6 +17,8 @@ use quorate_node::runtime::tasks::{spawn, spawn_blocking};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
+use super::machine::AnyMachine;
+
 const FILE: &str = "builds";
 const FORMAT: Format = Format::new(b"QRTBUILD");
 /// Stands for the names in a file that cannot be read.
@@ -115,6 +117,12 @@ impl Builds {
         copy.former_build = lock(&self.former).first().cloned();
         let matters = copy.is_unconfirmed || copy.former_build.is_some();
         copy.build = matters.then(|| self.present.clone());
+    }
+
+    /// Returns `true` if there are former builds, and a machine agrees with each.
+    pub(super) fn are_confirmed_by(&self, machine: &AnyMachine) -> bool {
+        let former = lock(&self.former);
+        !former.is_empty() && former.iter().all(|build| machine.agrees_with_build(build))
     }
 
     /// Returns `true` if a start after a crash would run commands of another build.

@@ -32,6 +32,7 @@ pub(super) enum Constructors {
         checks_its_files: bool,
         may_be_slow: bool,
         build: fn() -> Option<String>,
+        agrees_with_build: fn(&AnyMachine, &str) -> bool,
     },
 }
 
@@ -58,6 +59,7 @@ impl Constructors {
             checks_its_files: S::CHECKS_ITS_FILES,
             may_be_slow: S::MAY_BE_SLOW || !S::IS_ALWAYS_QUICK,
             build: S::build,
+            agrees_with_build: |machine, former| machine.downcast::<S>().agrees_with_build(former),
         }
     }
 
@@ -153,6 +155,18 @@ impl Factory {
                 let inner = load(&self.log, &folder.path, chunks).map_err(failed)?;
                 Ok(self.wrap(inner, Some(folder)))
             }
+        }
+    }
+}
+
+impl AnyMachine {
+    /// As [`DiskMachine::agrees_with_build`].
+    pub(super) fn agrees_with_build(&self, former: &str) -> bool {
+        match &self.factory.constructors {
+            Constructors::OnDisk {
+                agrees_with_build, ..
+            } => agrees_with_build(self, former),
+            Constructors::InMemory { .. } => false,
         }
     }
 }

@@ -340,6 +340,11 @@ macro_rules! erase {
                 }
             }
 
+            fn confirms_replay(&self) -> bool {
+                let builds = self.factory.builds.as_ref();
+                builds.is_some_and(|builds| builds.are_confirmed_by(self))
+            }
+
             fn initial_snapshot(&self) -> AnySnapshot {
                 StateMachine::snapshot(self).detached()
             }

@@ -45,6 +45,13 @@ pub trait DiskMachine: ClusterMachine {
         None
     }
 
+    /// Returns `true` if the `_former` [build](Self::build) gives the same results to all commands
+    /// that this machine has applied since it was opened or loaded. Nothing else has to confirm its
+    /// state then. The default is `false`.
+    fn agrees_with_build(&self, _former: &str) -> bool {
+        false
+    }
+
     /// Opens the state that [`Self::close`] has left in `folder`. In an empty folder, it creates the
     /// state before the first command.
     ///

@@ -461,6 +461,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Compares the states after new digests, and repairs this member's if it differs from that of the majority.
     pub(super) fn compare_states(&mut self, clock: Clock, out: &mut Effects<L, S>) {
+        self.seek_own_confirmation();
         let compares_replies = self.state.bookkeeping.replies.is_some();
         if compares_replies {
             self.drop_lost_notes();

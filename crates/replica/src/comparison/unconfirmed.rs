@@ -35,6 +35,18 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.comparison.last_old = self.log.status().last;
     }
 
+    /// Ends the doubt if the machine has run all old commands, and confirms their results itself.
+    pub(super) fn seek_own_confirmation(&mut self) {
+        if self.is_unconfirmed()
+            && self.condition.may_compare()
+            && self.state.applied >= self.comparison.last_old.min(self.log.status().last)
+            && self.state.machine.confirms_replay()
+        {
+            self.condition.on_confirmed();
+            self.comparison.due = true;
+        }
+    }
+
     /// Returns `true` from [`Self::await_confirmation`] until the state is confirmed.
     pub const fn is_unconfirmed(&self) -> bool {
         self.condition.is_unconfirmed()

@@ -180,7 +180,7 @@ fn restarts_change_no_result_near_the_limits_with_any_setting() {
     let mut exceeded = 0;
     for seed in 0..seeds {
         for (number, settings) in (0..).zip(SETTINGS) {
-            for rules in [Rules::Second, Rules::Third] {
+            for rules in [Rules::Second, Rules::Third, Rules::Fourth] {
                 exceeded += compare_copies(settings, rules, seed * 100 + number);
             }
         }

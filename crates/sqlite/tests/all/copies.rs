@@ -96,8 +96,13 @@ impl Copies {
         })
     }
 
-    /// Applies a command, and checks that both machines give the same reply and digest.
+    /// Applies the command of a client.
     pub(crate) fn apply(&mut self, command: &[u8]) -> Result<Vec<Output>, SqlError> {
+        self.apply_stored(&Sqlite::accept_command(command.to_vec().into()).unwrap())
+    }
+
+    /// Applies an entry, and checks that both machines give the same reply and digest.
+    pub(crate) fn apply_stored(&mut self, command: &[u8]) -> Result<Vec<Output>, SqlError> {
         self.position += 1;
         let folder = TempDir::new().unwrap();
         let mut restored = load(self.running.snapshot(), folder.path());

@@ -57,14 +57,14 @@ fn a_value_that_sqlite_never_allocates_exceeds_a_limit() {
 
 #[test]
 fn a_table_that_sqlite_cannot_read_back_is_an_error_of_its_statement() {
-    let mut copies = Copies::imported("PRAGMA encoding = 'UTF-16'; CREATE TABLE t (a)").unwrap();
-    // In UTF-16, SQLite stores both names as U+FFFD.
-    let create = "CREATE TABLE u (\u{fffe}, \u{ffff})";
+    let mut copies = Copies::imported("CREATE TABLE t (a)").unwrap();
+    // SQLite stores this as `CREATE TABLE if (a)`.
+    let create = "CREATE TABLE IF NOT EXISTS if (a)";
     for error in [
         copies.execute(create).unwrap_err(),
         copies.migrate(1, create).unwrap_err(),
     ] {
-        assert!(error.to_string().contains("duplicate column"), "{error}");
+        assert!(error.to_string().contains("malformed database"), "{error}");
     }
     copies.execute("INSERT INTO t VALUES (1)").unwrap();
 }
@@ -192,7 +192,7 @@ fn a_cascade_beyond_the_depth_of_triggers_fails() {
          INSERT INTO t SELECT i, nullif(i - 1, 0) FROM n",
     );
     let error = copies.execute("DELETE FROM t WHERE id = 1").unwrap_err();
-    assert!(error.to_string().contains("too many levels"), "{error}");
+    assert!(error.to_string().contains("nested too deep"), "{error}");
     copies.execute("DELETE FROM t WHERE id = 600").unwrap();
 }
 

@@ -8,6 +8,8 @@ mod cluster;
 mod copies;
 #[cfg(unix)]
 mod damage;
+mod former_build;
+mod fourth_rules;
 mod hosts;
 mod large;
 mod limits;

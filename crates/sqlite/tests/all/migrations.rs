@@ -409,11 +409,23 @@ async fn a_migration_cannot_make_writes_to_a_database_in_use_fail() {
     let insert = "INSERT INTO t VALUES (1)";
     database.execute(insert, params![]).await.unwrap();
 
-    // Such a list may have created databases before, whose program always gives the value.
-    let new = create(&cluster, "new").await;
-    new.migrate(&[first, zoned]).await.unwrap();
-    new.migrate(&[first, zoned, "CREATE TABLE u (a)"])
-        .await
-        .unwrap();
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_migration_of_any_list_can_leave_a_default_that_fails() {
+    let zoned = "CREATE TABLE zoned (a DEFAULT (datetime('now', 'localtime')))";
+    let other = "CREATE TABLE u (a)";
+    let (cluster, _) = start(1).await;
+    let log = cluster.host(1).create("new", LogSpec::default()).await;
+    let new = Database::new(log.unwrap());
+    assert!(is_refused(new.migrate(&[zoned]).await, "time zone"));
+    for _ in 0..2 {
+        assert!(is_refused(new.migrate(&[zoned, other]).await, "time zone"));
+    }
+    let mut list = vec![zoned, other, "DROP TABLE zoned"];
+    new.migrate(&list).await.unwrap();
+    list.extend([zoned, "DROP TABLE u"]);
+    assert!(is_refused(new.migrate(&list).await, "time zone"));
     cluster.shutdown().await;
 }

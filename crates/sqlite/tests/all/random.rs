@@ -113,10 +113,10 @@ fn contents(machine: &Sqlite) -> Vec<Output> {
 #[test]
 #[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_running_and_a_restored_copy_agree_on_random_commands() {
-    let seeds = std::env::var("QUORATE_SEEDS").map_or(2, |seeds| seeds.parse().unwrap());
+    let seeds = std::env::var("QUORATE_SEEDS").map_or(3, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {
         let mut rng = Rng(seed);
-        let version = if seed % 2 == 0 { 3 } else { 2 };
+        let version = [3, 2, 4][seed as usize % 3];
         let mut copies = Copies::switched_to(version, SCHEMA);
         let mut hashes = vec![xxh3_64(SCHEMA.trim().as_bytes())];
         let mut failures = 0;
@@ -131,12 +131,13 @@ fn a_running_and_a_restored_copy_agree_on_random_commands() {
             let one_change = vec![(Some(1_u64), None::<()>)];
             let command = match rng.below(30) {
                 0 => Ok(VACUUM.to_vec()),
-                1..3 if version == 3 => postcard::to_vec(&([2_u8, 2, 3], &hashes, &script)),
+                1..3 if version >= 3 => postcard::to_vec(&([2_u8, 2, 3], &hashes, &script)),
                 1..5 => postcard::to_vec(&(1_u8, next, &script)),
                 5..8 => postcard::to_vec(&([2_u8, 1, 0], statements, one_change)),
                 _ => postcard::to_vec(&(0_u8, statements)),
             }
             .unwrap();
+            let command = Sqlite::accept_command(command.into()).unwrap();
             let at = ApplyContext {
                 position: Position(position),
                 time: Timestamp(position * 50_000_001),

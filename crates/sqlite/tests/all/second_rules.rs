@@ -138,7 +138,7 @@ fn a_check_on_the_clock_keeps_working_after_the_switch() {
 
 #[test]
 fn changes_counts_within_a_call_and_begins_at_zero() {
-    let mut copies = Copies::switched("CREATE TABLE t (a)");
+    let mut copies = Copies::switched_to(3, "CREATE TABLE t (a)");
     let two = "INSERT INTO t VALUES (7), (7)";
     let count = "INSERT INTO t VALUES (changes())";
     copies.apply(&command(&[two, count])).unwrap();

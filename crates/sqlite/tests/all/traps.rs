@@ -239,14 +239,25 @@ fn damaged_pages_halt_a_copy_but_an_index_that_sqlite_has_damaged_does_not() {
 #[test]
 #[ignore = "long: `cargo xtask long-tests` runs it"]
 fn deeply_nested_queries_overflow_no_stack() {
-    let links: Vec<_> = (0..6000)
-        .map(|link| format!("c{} AS (SELECT a FROM c{link})", link + 1))
-        .collect();
-    let chain = format!(
-        "WITH c0 AS (SELECT 7 a), {} SELECT a FROM c6000",
-        links.join(",")
-    );
-    let mut copies = Copies::with(&format!("CREATE VIEW chain AS {chain}"));
+    // An ordinary stack would just have room for them.
+    let small = std::thread::Builder::new().stack_size(128 << 10);
+    small.spawn(run_nested_queries).unwrap().join().unwrap();
+}
+
+fn run_nested_queries() {
+    let chain = |depth: usize| {
+        let links: Vec<_> = (0..depth)
+            .map(|link| format!("c{} AS (SELECT a FROM c{link})", link + 1))
+            .collect();
+        format!(
+            "WITH c0 AS (SELECT 7 a), {} SELECT a FROM c{depth}",
+            links.join(",")
+        )
+    };
+    let mut copies = Copies::with(&format!("CREATE VIEW chain AS {}", chain(990)));
+    // SQLite refuses more than 1,000 levels, but only after it has gone through them.
+    let too_deep = copies.query(&chain(6000)).unwrap_err();
+    assert!(too_deep.to_string().contains("too deep"), "{too_deep}");
     assert_eq!(copies.rows::<i64>("SELECT a FROM chain"), [7]);
     assert!(
         copies
@@ -269,19 +280,6 @@ fn the_pragmas_of_a_virtual_table_do_not_count_as_the_clients() {
     assert_eq!(copies.rows::<String>(both), ["hello", "hello"]);
     let own = copies.execute("PRAGMA encoding");
     assert!(matches!(own, Err(SqlError::Refused(_))), "{own:?}");
-}
-
-#[test]
-fn an_r_tree_rounds_as_it_did_for_the_stored_commands() {
-    let mut copies = Copies::switched("CREATE VIRTUAL TABLE r USING rtree(id, low, high)");
-    copies
-        .execute("INSERT INTO r VALUES (1, 0.1, 89.1)")
-        .unwrap();
-    // SQLite 3.55 has 0.09999999403953552 and 89.10000610351563.
-    assert_eq!(
-        copies.rows::<(f64, f64)>("SELECT low, high FROM r"),
-        [(0.099_999_986_588_954_93, 89.100_013_732_910_16)]
-    );
 }
 
 #[test]

@@ -17,7 +17,7 @@ use quorate_sqlite::{Database, Sqlite, Statement, describe_command, params};
 
 use self::hosts::{LOGS, Wanted, archived, goals, start};
 use self::machines::{BUILD, Command, Orders, Tape};
-use crate::support::{Result, VOTERS, same, settled, stop, until};
+use crate::support::{Result, VOTERS, settled, stop, until};
 
 fn with_machines(config: ClusterConfig) -> ClusterConfig {
     config
@@ -36,8 +36,16 @@ async fn state(host: &Cluster, name: &str) -> Result<String> {
     })
 }
 
-/// Returns the build of SQLite if it is not the stored one. The manual then asks for consent. The
-/// rows must still be the same.
+fn same(what: &str, found: &str, wanted: &str) -> Result<()> {
+    crate::support::same(
+        what,
+        &sql::with_rounded_ranges(found),
+        &sql::with_rounded_ranges(wanted),
+    )
+}
+
+/// Returns the build of SQLite if it is not the stored one. For a database with an R-tree, the
+/// manual then asks for consent. All other rows must still be the same.
 fn later_sqlite(wanted: &Wanted) -> Option<String> {
     Sqlite::build().filter(|build| build.split('-').nth(1) != wanted.sqlite.split('-').nth(1))
 }

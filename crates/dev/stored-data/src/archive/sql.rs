@@ -55,6 +55,25 @@ pub(super) fn text(dump: &Output) -> String {
     lines.concat()
 }
 
+/// Rounds the coordinates of the R-tree in a text. Their last bit depends on the version of SQLite
+/// that has run the insert.
+pub(super) fn with_rounded_ranges(text: &str) -> String {
+    let round = |part: &str| match part.parse::<f64>() {
+        Ok(number) => format!("{number:.4}"),
+        Err(_) => part.to_owned(),
+    };
+    let lines = text
+        .lines()
+        .map(|line| match line.split_once("Text(\"range\")") {
+            Some((id, coordinates)) => {
+                let coordinates: String = coordinates.split(['(', ')']).map(round).collect();
+                format!("{id}range{coordinates}\n")
+            }
+            None => format!("{line}\n"),
+        });
+    lines.collect()
+}
+
 pub(super) async fn dump(bank: &Database) -> Result<String> {
     Ok(text(
         &bank

@@ -87,14 +87,18 @@ impl Replay<'_> {
                 .on_object(&self.history.listed.description.name, object.bytes as usize);
             let mut piece = piece.starting_at(last.position.next());
             let is_cut = piece.end_at(moment);
-            if piece.head.build != own_build && !piece.entries.runs.is_empty() {
-                unconfirmed = unconfirmed.or(piece.head.build.take());
-            }
+            let has_commands = !piece.entries.runs.is_empty();
+            let other_build = piece
+                .head
+                .build
+                .take_if(|build| has_commands && Some(&*build) != own_build.as_ref());
             last = piece.last_behind(last);
             let digest = piece.head.digest.filter(|_| is_compared && !is_cut);
             let applied = spawn_blocking(move || state.followed_by(piece.entries.runs.into_iter()));
             let applied = applied.await.map_err(ArchiveError::from)?;
             let applied = applied.map_err(|halted| ArchiveError::State(halted.to_string()))?;
+            let in_doubt = other_build.filter(|build| !applied.machine().agrees_with_build(build));
+            unconfirmed = unconfirmed.or(in_doubt);
             let (checked, is_confirmed) = self.compare(applied, digest, last).await?;
             unconfirmed.take_if(|_| is_confirmed);
             state = checked;
