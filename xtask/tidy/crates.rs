@@ -108,10 +108,12 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
             &[],
         ),
         // They use only what any other program has.
-        "quorate-sqlite" | "quorate-s3-test" => (&["quorate"], &[]),
+        "quorate-sqlite" => (&["quorate"], &[]),
         "quorate-console" => (&["quorate"], &["quorate-sqlite"]),
         "quorate-stored-data" => (&["quorate", "quorate-console", "quorate-sqlite"], &[]),
-        "quorate-tutorial" | "quorate-jobs" => (&["quorate", "quorate-console"], &[]),
+        "quorate-tutorial" | "quorate-jobs" | "quorate-s3-test" => {
+            (&["quorate", "quorate-console"], &[])
+        }
         "quorate-fixtures" => (&[], NODE_ON_RAFT),
         // Its operator reads the hidden next steps, and its tests also start single nodes.
         "quorate-runtime-sim" => (SIMULATED_RUNTIME, NODE_ON_RAFT),

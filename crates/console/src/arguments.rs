@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{
-    ArgGroup, ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum,
+    Arg, ArgAction, ArgGroup, ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand,
+    ValueEnum,
 };
 use quorate::Policy;
 use quorate::archive::Moment;
@@ -126,13 +127,15 @@ pub(crate) enum Command {
     /// Writes a command to a log, as a client would
     Execute {
         log: String,
-        /// The command as JSON. A single word needs no quotes
+        /// The command as JSON. A single word needs no quotes, and `-` reads standard input
         #[arg(allow_negative_numbers = true)]
         command: String,
     },
-    /// Runs a statement on a database, and prints its rows
+    /// Runs SQL on a database, and prints its rows
     Sql {
         log: String,
+        /// A statement, or with --write a script or a dump. `-` reads it from standard input
+        #[arg(allow_hyphen_values = true)]
         statement: String,
         /// Lets the statement change the database
         #[arg(long, conflicts_with_all = ["at", "before", "from", "cluster", "local"])]
@@ -402,7 +405,7 @@ pub(crate) struct Backup {
     /// Saves all logs
     #[arg(long, group = "logs")]
     all: bool,
-    /// The file, or with --all a directory or URL
+    /// A file, a pipe, or `-` for standard output. With --all, a directory or URL
     #[arg(long, value_name = "PLACE")]
     pub(crate) to: String,
     /// Reads the nearest copy. That needs no quorum, and may miss the latest writes
@@ -420,9 +423,12 @@ pub(crate) struct Restore {
     all: bool,
     #[command(flatten)]
     pub(crate) when: When,
-    /// Reads this backup, in place of an archive
+    /// Reads this backup or SQLite file, in place of an archive. `-` is standard input
     #[arg(long, conflicts_with_all = ["at", "before", "from", "cluster", "new_name"])]
     pub(crate) file: Option<PathBuf>,
+    /// Takes an SQLite file although its times have a `T`, for a program that binds such texts
+    #[arg(long, requires = "file")]
+    pub(crate) keep_times: bool,
     /// Makes a new log with this name, on which the service acts as on any other. To only look at a
     /// moment, use `show --at`
     #[arg(long = "as", value_name = "NAME")]
@@ -614,7 +620,7 @@ pub(crate) fn parse_words(words: &[String]) -> Result<Line, clap::Error> {
 /// One command with what the operator has given it.
 pub(crate) struct Words {
     command: String,
-    flags: Vec<(String, Option<OsString>)>,
+    flags: Vec<(String, Vec<OsString>)>,
     positional: Vec<OsString>,
 }
 
@@ -640,17 +646,47 @@ impl Words {
             let short = argument.get_short().map(String::from);
             match argument.get_long().map(String::from).or(short) {
                 None => this.positional.extend(values),
-                Some(name) if argument.get_action().takes_values() => {
-                    values.for_each(|value| this.add(&name, Some(value)));
-                }
-                Some(name) => this.add(&name, None),
+                Some(name) => this.add_as_given(&name, argument, matches),
             }
         }
         this
     }
 
+    /// Adds a flag as often as it was given, each time with the same values.
+    fn add_as_given(&mut self, flag: &str, argument: &Arg, matches: &ArgMatches) {
+        let id = argument.get_id().as_str();
+        match argument.get_action() {
+            ArgAction::Count => (0..matches.get_count(id)).for_each(|_| self.add(flag, None)),
+            action if !action.takes_values() => self.add(flag, None),
+            _ => {
+                for values in matches.get_raw_occurrences(id).into_iter().flatten() {
+                    self.add_values(flag, argument, values.map(OsString::from).collect());
+                }
+            }
+        }
+    }
+
+    /// Adds a flag once, with all these values.
+    pub(crate) fn add_values(&mut self, flag: &str, argument: &Arg, mut values: Vec<OsString>) {
+        let takes_one = argument
+            .get_num_args()
+            .is_none_or(|range| range.max_values() == 1);
+        if let Some(delimiter) = argument.get_value_delimiter().filter(|_| takes_one)
+            && values.len() > 1
+        {
+            values = vec![values.join(&OsString::from(delimiter.to_string()))];
+        }
+        self.flags.push((flag.to_owned(), values));
+    }
+
     pub(crate) fn add(&mut self, flag: &str, value: Option<OsString>) {
-        self.flags.push((flag.to_owned(), value));
+        self.flags.push((flag.to_owned(), Vec::from_iter(value)));
+    }
+
+    /// Replaces the last word that is no flag.
+    pub(crate) fn replace_last(&mut self, word: &str) {
+        self.positional.pop();
+        self.positional.push(word.into());
     }
 
     pub(crate) fn remove(&mut self, flag: &str) {
@@ -658,14 +694,15 @@ impl Words {
     }
 
     fn all(&self) -> Vec<OsString> {
-        let flags = self.flags.iter().map(|(name, value)| {
+        let flags = self.flags.iter().flat_map(|(name, values)| {
             let dashes = if name.chars().count() == 1 { "-" } else { "--" };
             let mut word = OsString::from(format!("{dashes}{name}"));
-            if let Some(value) = value {
+            if let [value] = &values[..] {
                 word.push("=");
                 word.push(value);
+                return vec![word];
             }
-            word
+            [&[word], &values[..]].concat()
         });
         let mut all = vec![self.command.clone().into()];
         all.extend(flags);

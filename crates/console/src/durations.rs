@@ -12,6 +12,16 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     sum_of(text.trim()).ok_or_else(|| FORMS.to_owned())
 }
 
+/// Reads a time that may be months, so that `6m` could mean those, or minutes.
+pub(crate) fn parse_long(text: &str) -> Result<Duration, String> {
+    match text.trim().strip_suffix('m').map(str::trim) {
+        Some(number) if number.parse::<f64>().is_ok() => {
+            Err(format!("write {number}months, or {number}min"))
+        }
+        _ => parse(text),
+    }
+}
+
 fn sum_of(mut text: &str) -> Option<Duration> {
     if text == "0" {
         return Some(Duration::ZERO);
@@ -99,6 +109,14 @@ fn each_unit_has_a_fixed_length() {
         "999999999999999y",
     ] {
         assert!(parse(text).is_err(), "{text}");
+    }
+}
+
+#[test]
+fn months_cannot_be_mistaken_for_minutes() {
+    assert_eq!(parse_long("6m"), Err("write 6months, or 6min".to_owned()));
+    for text in ["6min", "6months", "1h 30m"] {
+        assert_eq!(parse_long(text).ok(), Some(parse(text).expect(text)));
     }
 }
 

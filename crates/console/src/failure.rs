@@ -35,6 +35,7 @@ const GLOSSARY: &[(&str, &str)] = &[
     ("`ClusterConfig::listen_on`", "--listen-on"),
     ("`ClusterConfig::secret`", "--secret FILE"),
     ("`DropOptions::unarchived`", "drop --unarchived"),
+    ("`ImportOptions::keeps_times`", "--keep-times"),
     ("`listen_on`", "--listen-on"),
     ("`Moment::before`", "--before INDEX@TIME"),
     ("`Offline::accept_damage`", "--accept-damage LOG:INDEX"),
@@ -69,9 +70,9 @@ impl Failure {
     }
 
     /// Keeps the message of the library, because it may quote a user's text, and adds to it.
-    fn of_library(code: u8, error: &dyn Display) -> Self {
+    pub(crate) fn of_library(code: u8, error: &dyn Display) -> Self {
         let mut why = error.to_string();
-        for (name, here) in GLOSSARY {
+        for &(name, here) in GLOSSARY {
             if why.contains(name) {
                 why = format!("{why}\nOn the command line, {name} is `{here}`.");
             }

@@ -41,7 +41,9 @@ mod client;
 mod durations;
 mod failure;
 mod host;
+mod json;
 mod link;
+mod log_output;
 mod machines;
 mod moments;
 mod output;
@@ -49,6 +51,7 @@ mod paths;
 mod run;
 mod secret;
 mod settings;
+mod signals;
 mod socket;
 #[cfg(feature = "sqlite")]
 mod sql;

@@ -119,7 +119,11 @@ impl Link {
 
     /// Writes the `first` part of a file and all that follow, and syncs the file.
     pub(crate) async fn receive_file(&mut self, first: Bytes, path: &Path) -> Result {
-        let mut file = File::create(path).await.map_err(Failure::at(path))?;
+        let mut options = File::options();
+        #[cfg(unix)]
+        options.mode(0o600);
+        let file = options.write(true).create_new(true).open(path).await;
+        let mut file = file.map_err(Failure::at(path))?;
         let mut part = first;
         while !part.is_empty() {
             file.write_all(&part).await.map_err(Failure::at(path))?;

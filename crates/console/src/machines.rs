@@ -10,11 +10,11 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use quorate::archive::{Archive, LogReport, Moment, Offline};
 use quorate::{Client, Cluster, ClusterMachine, LogSpec, Queryable, ReadLevel};
-use serde::de::DeserializeOwned;
 
 use crate::Result;
 use crate::failure::{Failure, SETTINGS};
-use crate::output::{json, write_json, write_text};
+use crate::json::{json, parse, write_json};
+use crate::output::write_text;
 
 /// The way in which the console reads and writes the values of a machine `S`.
 #[async_trait]
@@ -51,21 +51,6 @@ pub(crate) trait Format<S: ClusterMachine>: 'static {
 
 fn has_own_encoding() -> Failure {
     Failure::refused("this kind of log has an encoding of its own: only `query` looks into it")
-}
-
-/// Reads JSON. A text or the name of a variant needs no quotes, and `()` needs no text.
-fn parse<T: DeserializeOwned>(what: &str, text: &str) -> Result<T> {
-    let as_json = serde_json::from_str(if text.is_empty() { "null" } else { text });
-    as_json.or_else(|error| {
-        serde_json::from_value(text.into()).map_err(|as_word| {
-            let is_json = !text.is_empty() && (error.is_data() || text.starts_with(['{', '[']));
-            let why = if is_json { error } else { as_word };
-            Failure::new(
-                SETTINGS,
-                format_args!("{text:?} is no {what} of this log: {why}"),
-            )
-        })
-    })
 }
 
 pub(crate) struct OwnEncoding;
@@ -286,6 +271,16 @@ impl Machines {
             )
         })?;
         Ok((kind, self.get(kind)?))
+    }
+
+    /// Returns the kind that new databases get.
+    #[cfg(feature = "sqlite")]
+    pub(crate) fn database_kind(&self) -> Option<&str> {
+        let found = self
+            .0
+            .iter()
+            .find(|(_, machine)| machine.schema().is_some());
+        found.map(|(kind, _)| kind.as_str())
     }
 
     /// Returns the machine for a new log. The library finds its kind by the type alone.

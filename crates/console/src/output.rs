@@ -2,13 +2,11 @@
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
-use std::io::{self, BufWriter, IsTerminal, Write};
+use std::io::{self, BufWriter, IsTerminal, Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use ciborium::Value;
 use quorate::archive::{ArchiveError, LogReport};
-use serde::{Serialize, Serializer};
 use serde_json::json;
 use tabwriter::TabWriter;
 
@@ -21,7 +19,10 @@ pub(crate) const PROGRESS_EVERY: Duration = Duration::from_secs(3);
 
 /// The operator's side of a command.
 pub(crate) struct Terminal {
+    pub(crate) input: Box<dyn Read + Send>,
     pub(crate) output: Box<dyn Write + Send>,
+    /// `true` if the output is a screen, which takes no backup.
+    pub(crate) is_screen: bool,
     pub(crate) notes: Box<dyn Write + Send>,
     /// Reads the answer to a question, and blocks. `None` if nobody is there to ask.
     pub(crate) answer: Option<fn() -> String>,
@@ -39,7 +40,9 @@ impl Terminal {
                 .unwrap_or_default()
         };
         Self {
+            input: Box::new(io::stdin()),
             output: Box::new(BufWriter::new(io::stdout())),
+            is_screen: io::stdout().is_terminal(),
             notes: Box::new(io::stderr()),
             answer: io::stdin().is_terminal().then_some(read),
             is_json: false,
@@ -56,7 +59,9 @@ impl Terminal {
 
     pub(crate) fn prompt(&mut self, text: &str) {
         // There is no other place to tell of that failure.
-        let _ = self.notes.write_all(escape(text, true).as_bytes());
+        let _ = self
+            .notes
+            .write_all(escape(&with_marks(text), true).as_bytes());
     }
 
     /// Tells of a failure, and returns the exit code.
@@ -95,7 +100,7 @@ pub(crate) fn write_text(output: &mut dyn Write, text: &str) -> Result {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
-fn unwritten(error: io::Error) -> Failure {
+pub(crate) fn unwritten(error: io::Error) -> Failure {
     match error.kind() {
         // A reader such as `head` has had enough. Shells give this code for SIGPIPE.
         io::ErrorKind::BrokenPipe => Failure::new(141, ""),
@@ -133,25 +138,69 @@ pub(crate) fn quoted(path: &Path) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
-/// Returns aligned columns, with one line for each row.
+/// Puts back the combining marks that `{:?}` has escaped. Words in Hindi or Thai consist of them.
+pub(crate) fn with_marks(message: &str) -> String {
+    let mark_at = |text: &str| {
+        let (digits, _) = text.strip_prefix("u{")?.split_once('}')?;
+        let char = char::from_u32(u32::from_str_radix(digits, 16).ok()?)?;
+        let is_in_script = matches!(char, '\u{300}'..='\u{1dff}' | '\u{3099}' | '\u{309a}');
+        (is_in_script && !char.is_whitespace()).then_some((char, digits.len() + "u{}".len()))
+    };
+    let mut text = String::new();
+    let mut rest = message;
+    while let Some((before, behind)) = rest.split_once('\\') {
+        text += before;
+        rest = behind;
+        if let Some((mark, length)) = mark_at(behind) {
+            text.push(mark);
+            rest = &behind[length..];
+        } else if let Some(behind) = behind.strip_prefix('\\') {
+            text += r"\\";
+            rest = behind;
+        } else {
+            text.push('\\');
+        }
+    }
+    text + rest
+}
+
+/// Returns aligned columns, with one line for each row. A huge table has only tabs between them.
 pub(crate) fn table<R: AsRef<[String]>>(
     head: &[impl AsRef<str>],
     rows: impl IntoIterator<Item = R>,
 ) -> String {
     /// A longer cell would widen all rows, so its row gets no alignment.
     const ALIGNED_BYTES_MAX: usize = 200;
-    let mut table = TabWriter::new(Vec::new());
+    /// Size of the largest table with its padding, which a host may have to hold.
+    const PADDED_BYTES_MAX: usize = 16 << 20;
+    let mut text = String::new();
+    let mut widths = vec![0; head.len()];
+    let mut lines = 0;
     let mut add = |cells: &mut dyn Iterator<Item = &str>| {
         let cells: Vec<_> = cells.map(|cell| escape(cell, false)).collect();
-        let mut padded = cells.iter().rev().skip(1);
-        let is_wide = padded.any(|cell| cell.len() > ALIGNED_BYTES_MAX);
-        let line = cells.join(if is_wide { "  " } else { "\t" });
-        writeln!(table, "{line}").expect("memory takes any write");
+        let padded = &cells[..cells.len().saturating_sub(1)];
+        if padded.iter().any(|cell| cell.len() > ALIGNED_BYTES_MAX) {
+            text += &cells.join("  ");
+        } else {
+            text += &cells.join("\t");
+            for (width, cell) in widths.iter_mut().zip(padded) {
+                *width = (cell.len() + 2).max(*width);
+            }
+        }
+        text.push('\n');
+        lines += 1;
     };
     add(&mut head.iter().map(AsRef::as_ref));
     for row in rows {
         add(&mut row.as_ref().iter().map(String::as_str));
     }
+    if lines * widths.iter().sum::<usize>() > PADDED_BYTES_MAX {
+        return text;
+    }
+    let mut table = TabWriter::new(Vec::new());
+    table
+        .write_all(text.as_bytes())
+        .expect("memory takes any write");
     let bytes = table.into_inner().expect("memory takes any write");
     String::from_utf8_lossy(&bytes).into_owned()
 }
@@ -212,6 +261,7 @@ pub(crate) fn reports(
             let _ = writeln!(text, "failed for {name:?}: {}", failure.why);
         }
         let _ = writeln!(text, "{verb} {} of {}", done.len(), counted(all, "log"));
+        text = with_marks(&text);
     }
     let code = failed.iter().map(|(_, failure)| failure.code).max();
     (
@@ -220,76 +270,23 @@ pub(crate) fn reports(
     )
 }
 
-/// Writes any value as JSON, and a line end. Where JSON has no form for the keys of a map, it
-/// writes a list of pairs.
-pub(crate) fn write_json(
-    output: &mut dyn Write,
-    value: &impl Serialize,
-    is_pretty: bool,
-) -> Result {
-    fn write(output: &mut dyn Write, value: &impl Serialize, is_pretty: bool) -> Result {
-        let written = if is_pretty {
-            serde_json::to_writer_pretty(&mut *output, value)
-        } else {
-            serde_json::to_writer(&mut *output, value)
-        };
-        written.map_err(|error| unwritten(error.into()))?;
-        output.write_all(b"\n").map_err(unwritten)
-    }
-    // A trial first, because half an output could not be taken back.
-    if serde_json::to_writer(io::sink(), value).is_ok() {
-        return write(output, value, is_pretty);
-    }
-    let value = Value::serialized(value)
-        .map_err(|error| Failure::refused(format_args!("the value cannot be shown: {error}")))?;
-    write(output, &WithPairs(&value), is_pretty)
-}
-
-pub(crate) fn json(value: &impl Serialize, is_pretty: bool) -> Result<String> {
-    let mut bytes = Vec::new();
-    write_json(&mut bytes, value, is_pretty)?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
-}
-
-struct WithPairs<'a>(&'a Value);
-
-impl Serialize for WithPairs<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self.0 {
-            Value::Array(items) => serializer.collect_seq(items.iter().map(WithPairs)),
-            Value::Tag(_, value) => WithPairs(value).serialize(serializer),
-            Value::Map(entries) => {
-                let pairs = entries
-                    .iter()
-                    .map(|(key, value)| (WithPairs(key), WithPairs(value)));
-                if entries
-                    .iter()
-                    .all(|(key, _)| key.is_text() || key.is_integer())
-                {
-                    serializer.collect_map(pairs)
-                } else {
-                    serializer.collect_seq(pairs)
-                }
-            }
-            other => other.serialize(serializer),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
+    use crate::json::json;
 
     #[test]
-    fn a_map_with_compound_keys_is_a_list_of_pairs() {
-        let seats = BTreeMap::from([((1, 'a'), BTreeMap::from([(7, "sold")]))]);
-        let shown = json(&BTreeMap::from([("seats", seats)]), false);
-        assert_eq!(
-            shown.as_deref(),
-            Ok("{\"seats\":[[[1,\"a\"],{\"7\":\"sold\"}]]}\n")
-        );
+    fn one_wide_row_does_not_pad_a_long_table() {
+        let wide = ["x".repeat(200), "x".repeat(200), "y".to_owned()];
+        let rows = std::iter::repeat_n(["1", "2", "3"].map(String::from), 50_000);
+        let text = table(&["A", "B", "C"], rows.chain([wide]));
+        assert!(text.starts_with("A\tB\tC\n1\t2\t3\n") && text.len() < 400_000);
+    }
+
+    #[test]
+    fn a_quoted_name_keeps_its_marks_and_nothing_else() {
+        let text = format!("{:?}", "हिन्दी \u{202e} \\u{94d}");
+        assert_eq!(with_marks(&text), r#""हिन्दी \u{202e} \\u{94d}""#);
     }
 
     #[test]

@@ -1,6 +1,5 @@
 //! The command `run`: a host, its page, its socket and the program's service, from start to stop.
 
-use std::io::{self, IsTerminal};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -9,14 +8,14 @@ use futures_util::future::FusedFuture;
 use quorate::{Cluster, ClusterEnd};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
-use tracing_subscriber::EnvFilter;
 
 use crate::advice::Advice;
 use crate::arguments::{Call, Command, Global};
-use crate::failure::{FAILED, Failure, SETTINGS, UNAVAILABLE};
+use crate::failure::{FAILED, Failure, UNAVAILABLE};
 use crate::settings::Settings;
+use crate::signals::Signals;
 use crate::socket::{self, Listener};
-use crate::{Console, Outcome, Result, host};
+use crate::{Console, Outcome, Result, host, log_output};
 
 /// Time that the service gets to end, once the host has stopped.
 const SERVICE_GRACE: Duration = Duration::from_secs(2);
@@ -31,12 +30,12 @@ pub(crate) async fn run<A>(
     let (Command::Run(settings), Some(own)) = (call.line.command, call.settings) else {
         unreachable!("the command is `run`");
     };
-    begin_log_output(&settings.log)?;
-    let mut signals = system::Signals::take().map_err(|error| Failure::new(SYSTEM, error))?;
+    log_output::begin(&settings.log)?;
+    let mut signals = Signals::take().map_err(|error| Failure::new(SYSTEM, error))?;
     let cluster = tokio::select! {
         cluster = start(console, &settings, &call.line.global) => cluster?,
         // A start is as safe to cut off as a crash, and may wait for a name server.
-        () = signals.next() => std::process::exit(0),
+        () = signals.next_stop() => std::process::exit(0),
     };
     system::tell_ready();
     tracing::info!(
@@ -51,7 +50,7 @@ pub(crate) async fn run<A>(
         tokio::select! {
             ended = &mut service => outcome = ended,
             _ = cluster.stopped() => break,
-            () = signals.next() => break,
+            () = signals.next_stop() => break,
         }
     }
     system::tell_stopping();
@@ -73,7 +72,7 @@ pub(crate) async fn run<A>(
     let end = tokio::select! {
         end = stop => end,
         // A return would wait for each thread that blocks.
-        () = signals.next() => std::process::exit(0),
+        () = signals.next_stop() => std::process::exit(0),
     };
     match (end, outcome) {
         (ClusterEnd::Asked, Ok(())) => Ok(()),
@@ -83,19 +82,6 @@ pub(crate) async fn run<A>(
         )),
         (end, _) => Err(Failure::new(end.exit_code(), end)),
     }
-}
-
-/// Leaves a subscriber in place that the program has installed.
-fn begin_log_output(filter: &str) -> Result {
-    let filter = EnvFilter::try_new(filter)
-        .map_err(|error| Failure::new(SETTINGS, format_args!("--log {filter}: {error}")))?;
-    let subscriber = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(io::stderr)
-        .log_internal_errors(false)
-        .with_ansi(io::stderr().is_terminal());
-    let _ = subscriber.try_init();
-    Ok(())
 }
 
 async fn start(console: &Console, settings: &Settings, global: &Global) -> Result<Cluster> {
@@ -135,26 +121,7 @@ async fn start(console: &Console, settings: &Settings, global: &Global) -> Resul
 
 #[cfg(unix)]
 mod system {
-    use std::io;
-
     use sd_notify::NotifyState;
-    use tokio::signal::unix::{Signal, SignalKind, signal};
-
-    pub(super) struct Signals(Signal, Signal);
-
-    impl Signals {
-        pub(super) fn take() -> io::Result<Self> {
-            let terminate = signal(SignalKind::terminate())?;
-            Ok(Self(terminate, signal(SignalKind::interrupt())?))
-        }
-
-        pub(super) async fn next(&mut self) {
-            tokio::select! {
-                _ = self.0.recv() => {}
-                _ = self.1.recv() => {}
-            }
-        }
-    }
 
     /// Tells systemd that the ports and the socket are open. To wait for a quorum would let the
     /// start of the first host time out.
@@ -175,18 +142,6 @@ mod system {
 
 #[cfg(not(unix))]
 mod system {
-    pub(super) struct Signals(tokio::signal::windows::CtrlC);
-
-    impl Signals {
-        pub(super) fn take() -> std::io::Result<Self> {
-            tokio::signal::windows::ctrl_c().map(Self)
-        }
-
-        pub(super) async fn next(&mut self) {
-            self.0.recv().await;
-        }
-    }
-
     pub(super) const fn tell_ready() {}
 
     pub(super) const fn tell_stopping() {}

@@ -1,11 +1,12 @@
 //! The settings of a host: flags, variables and a file, in this order of precedence.
 
+use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::parser::ValueSource;
-use clap::{ArgMatches, Args};
+use clap::{Arg, ArgAction, ArgMatches, Args};
 use quorate::archive::Archive;
 use quorate::{ClusterConfig, NodeId, TlsFiles};
 use toml::{Table, Value};
@@ -85,7 +86,7 @@ pub(crate) struct Settings {
     #[arg(long, env = "QUORATE_ARCHIVE")]
     archive: Option<String>,
     /// How far back the archive can restore [default: 7days]
-    #[arg(long, env = "QUORATE_ARCHIVE_KEEP", value_parser = crate::durations::parse, value_name = "TIME", requires = "archive")]
+    #[arg(long, env = "QUORATE_ARCHIVE_KEEP", value_parser = crate::durations::parse_long, value_name = "TIME", requires = "archive")]
     archive_keep: Option<Duration>,
     /// Longest time for which a write waits for its upload [default: 10s]
     #[arg(long, env = "QUORATE_ARCHIVE_EVERY", value_parser = crate::durations::parse, value_name = "TIME", requires = "archive")]
@@ -96,6 +97,9 @@ pub(crate) struct Settings {
     /// Time without a leader after which a voter stands for election [default: 300ms]
     #[arg(long, env = "QUORATE_ELECTION_TIMEOUT", value_parser = crate::durations::parse, value_name = "TIME")]
     election_timeout: Option<Duration>,
+    /// Memory for entries and queues of all logs, in bytes. States take theirs beside it [default: 1 GiB]
+    #[arg(long, env = "QUORATE_BUDGET_BYTES", value_name = "BYTES")]
+    budget_bytes: Option<u64>,
     /// Lets copies serve that have run old commands again with this build. The status names it
     #[arg(long, env = "QUORATE_ACCEPT_BUILD", value_name = "BUILD")]
     accept_build: Vec<String>,
@@ -113,7 +117,8 @@ fn parse_seed(text: &str) -> Result<(u64, String), &'static str> {
     let parts = text.split_once('=');
     let seed =
         parts.and_then(|(id, address)| Some((id.trim().parse().ok()?, address.trim().to_owned())));
-    seed.ok_or("write each seed as ID=HOST:PORT")
+    seed.filter(|(_, address)| !address.contains([' ', '\t', '\n', '=']))
+        .ok_or("write each seed as ID=HOST:PORT, with commas between them")
 }
 
 impl Settings {
@@ -152,6 +157,7 @@ impl Settings {
             self.election_timeout,
             ClusterConfig::election_timeout,
         );
+        config = set(config, self.budget_bytes, ClusterConfig::budget);
         config = set(config, &self.accept_build, ClusterConfig::accept_build);
         let secret = self.secret.as_deref().map(crate::secret::open);
         config = set(config, secret.transpose()?, ClusterConfig::secret);
@@ -221,39 +227,57 @@ pub(crate) fn complete(
             })?;
         let source = matches.value_source(setting.get_id().as_str());
         if source.is_none_or(|source| source == ValueSource::DefaultValue) {
-            let takes_values = setting.get_action().takes_values();
-            add(words, key, value, takes_values)
-                .map_err(|why| in_file(&format_args!("{key} {why}")))?;
+            add(words, key, value, setting).map_err(|why| in_file(&format_args!("{key} {why}")))?;
         }
     }
     let of_file = table.get("archive").and_then(Value::as_str);
     Ok(of_variable.or(of_file.map(str::to_owned)))
 }
 
-fn add(
-    words: &mut Words,
-    key: &str,
-    value: &Value,
-    takes_values: bool,
-) -> Result<(), &'static str> {
-    match (value, takes_values) {
-        (Value::Boolean(true), false) => words.add(key, None),
-        (Value::Boolean(false), false) => {}
-        (_, false) => return Err("has to be true or false"),
-        (Value::String(text), true) => words.add(key, Some(text.into())),
-        (Value::Integer(number), true) => words.add(key, Some(number.to_string().into())),
-        (Value::Float(number), true) => words.add(key, Some(number.to_string().into())),
-        (Value::Boolean(truth), true) => words.add(key, Some(truth.to_string().into())),
-        (Value::Array(values), true) => {
-            return values
-                .iter()
-                .try_for_each(|value| add(words, key, value, true));
+fn add(words: &mut Words, key: &str, value: &Value, setting: &Arg) -> Result<(), &'static str> {
+    let takes_several = setting
+        .get_num_args()
+        .is_some_and(|range| range.max_values() > 1);
+    match (value, setting.get_action()) {
+        (Value::Integer(count @ 0..=255), ArgAction::Count) => {
+            (0..*count).for_each(|_| words.add(key, None));
         }
-        (Value::Table(_) | Value::Datetime(_), true) => {
-            return Err("has to be a text, a number or a list");
+        (_, action) if !action.takes_values() => {
+            if value.as_bool().ok_or("has to be true or false")? {
+                words.add(key, None);
+            }
         }
+        (Value::Array(values), _) if takes_several => {
+            let values = values.iter().map(word_of).collect::<Result<_, _>>()?;
+            words.add_values(key, setting, values);
+        }
+        (Value::Array(values), _) => {
+            for value in values {
+                add(words, key, value, setting)?;
+            }
+        }
+        _ => words.add(key, Some(word_of(value)?)),
     }
     Ok(())
+}
+
+fn word_of(value: &Value) -> Result<OsString, &'static str> {
+    match value {
+        Value::String(text) => Ok(text.into()),
+        Value::Integer(number) => Ok(number.to_string().into()),
+        Value::Float(number) => Ok(number.to_string().into()),
+        Value::Boolean(truth) => Ok(truth.to_string().into()),
+        _ => Err("has to be a text, a number or a list"),
+    }
+}
+
+/// Returns `true` for a variable that Kubernetes gives every pod for some Service, such as
+/// `QUORATE_KV_PORT_17001_TCP`. Each Service also has one for its host.
+fn is_of_service(name: &str) -> bool {
+    let mut ends = name
+        .match_indices("_SERVICE_")
+        .chain(name.match_indices("_PORT"));
+    ends.any(|(end, _)| std::env::var_os(format!("{}_SERVICE_HOST", &name[..end])).is_some())
 }
 
 /// Refuses a variable that looks like a setting, because it may be a mistyped one.
@@ -263,7 +287,7 @@ fn check_variables(run: &clap::Command) -> Result {
             .get_arguments()
             .any(|setting| setting.get_env() == Some(&name));
         let name = name.to_string_lossy();
-        if name.starts_with(PREFIX) && !is_known {
+        if name.starts_with(PREFIX) && !is_known && !is_of_service(&name) {
             let why = format!("the variable {name} is no setting: `run --help` lists them");
             return Err(invalid(why));
         }

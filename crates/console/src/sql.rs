@@ -3,8 +3,9 @@
 use std::fmt::Write;
 
 use async_trait::async_trait;
-use quorate::Client;
+use quorate::{Client, ErrorKind};
 use quorate_sqlite::{Database, Error, Output, SqlError, Sqlite, Statement, Value};
+use serde::{Serialize, Serializer};
 use serde_json::json;
 
 use crate::Result;
@@ -49,15 +50,27 @@ impl Format<Sqlite> for Sql {
     }
 
     async fn execute(log: Client<Sqlite>, text: &str, is_json: bool) -> Result<String> {
-        let output = match Database::new(log).execute(text, Vec::new()).await {
-            Ok(output) => output,
+        let outputs = match Database::new(log).execute_script(text).await {
+            Ok(outputs) => outputs,
+            Err(Error::Log(error)) if error.kind() == ErrorKind::TooLarge => {
+                return Err(Failure::refused(format_args!(
+                    "{error}\nLoad a larger script into a file with `sqlite3`, and that with \
+                     `restore LOG --file`."
+                )));
+            }
             Err(Error::Log(error)) => return Err(error.into()),
             Err(other) => return Err(Failure::refused(other)),
         };
-        let mut shown = show(&output, is_json);
-        if !is_json {
-            let _ = writeln!(shown, "changed {}", counted(output.changes as usize, "row"));
+        let changes = outputs.iter().map(|output| output.changes).sum();
+        if is_json {
+            let mut last = outputs.into_iter().next_back().unwrap_or_default();
+            last.changes = changes;
+            return Ok(show(&last, true));
+        } else if outputs.is_empty() {
+            return Ok("the script has run\n".to_owned());
         }
+        let mut shown: String = outputs.iter().map(|output| show(output, false)).collect();
+        let _ = writeln!(shown, "changed {}", counted(changes as usize, "row"));
         Ok(shown)
     }
 }
@@ -65,15 +78,24 @@ impl Format<Sqlite> for Sql {
 fn show(output: &Output, is_json: bool) -> String {
     let rows = output.values.iter();
     if is_json {
-        let rows = rows.map(|row| row.iter().map(as_json).collect::<Vec<_>>());
-        let rows: Vec<_> = rows.collect();
-        let all = json!({ "columns": output.columns, "rows": rows, "changes": output.changes });
-        format!("{all}\n")
+        let rows: Vec<_> = rows.map(|row| Row(row)).collect();
+        let rows = serde_json::to_string(&rows).expect("texts and numbers can be encoded");
+        let (columns, changes) = (json!(output.columns), output.changes);
+        format!("{{\"changes\":{changes},\"columns\":{columns},\"rows\":{rows}}}\n")
     } else if output.columns.is_empty() {
         String::new()
     } else {
         let rows = rows.map(|row| row.iter().map(as_text).collect::<Vec<_>>());
         table(&output.columns, rows)
+    }
+}
+
+/// A row as JSON. A tree of all rows would take many times their size.
+struct Row<'a>(&'a [Value]);
+
+impl Serialize for Row<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.iter().map(as_json))
     }
 }
 

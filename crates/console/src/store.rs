@@ -22,6 +22,7 @@ use crate::link::Peer;
 
 /// Opens a directory or a URL for an archive that is written. It creates a missing directory.
 pub(crate) fn create(place: &str) -> Result<Archive> {
+    let place = place.trim();
     match bucket(place)? {
         Some(archive) => Ok(archive),
         None => Ok(Archive::directory(directory(place))?),
@@ -30,6 +31,7 @@ pub(crate) fn create(place: &str) -> Result<Archive> {
 
 /// Opens one that has to exist.
 pub(crate) fn open(place: &str) -> Result<Archive> {
+    let place = place.trim();
     if let Some(archive) = bucket(place)? {
         return Ok(archive);
     }
@@ -42,23 +44,63 @@ fn directory(place: &str) -> &std::path::Path {
     place.strip_prefix("file://").unwrap_or(place).as_ref()
 }
 
+/// Fails for a path that is meant as something else, and would become a local file or folder.
+pub(crate) fn check_path(path: &str) -> Result<(), &'static str> {
+    let is_scheme =
+        |word: &str| word.len() > 1 && word.chars().all(|it| it.is_ascii_alphanumeric());
+    let scheme = path
+        .split_once(":/")
+        .or_else(|| path.split_once(':').filter(|(word, _)| *word == "s3"));
+    if path == "~" || path.starts_with("~/") {
+        Err("only a shell expands `~`, so write the whole path")
+    } else if scheme.is_some_and(|(word, _)| is_scheme(word)) {
+        Err("it is neither a path nor a URL that can be used here")
+    } else {
+        Ok(())
+    }
+}
+
+/// Returns a URL without its user, password and query, which may be secrets.
+pub(crate) fn without_secrets(place: &str) -> String {
+    let Some((scheme, rest)) = place.split_once(":/") else {
+        return place.to_owned();
+    };
+    let slash = if rest.starts_with('/') { "/" } else { "" };
+    let rest = match rest.rsplit_once('@') {
+        Some((_, host)) => format!("{slash}***@{host}"),
+        None => rest.to_owned(),
+    };
+    match rest.split_once('?') {
+        Some((path, _)) => format!("{scheme}:/{path}?***"),
+        None => format!("{scheme}:/{rest}"),
+    }
+}
+
 /// Returns `None` for a directory.
 fn bucket(place: &str) -> Result<Option<Archive>> {
     let invalid = |why: &dyn fmt::Display| {
         let advice = "Name a directory, or s3://BUCKET/PREFIX if the program has the feature s3";
         Failure::new(
             SETTINGS,
-            format_args!("{place:?} is no archive: {why}. {advice}"),
+            format_args!(
+                "{:?} is no archive: {why}. {advice}",
+                without_secrets(place)
+            ),
         )
     };
-    if place.is_empty() || place.starts_with("memory:") {
+    if place.is_empty() || place == "-" || place.starts_with("memory:") {
         return Err(invalid(&"it would keep nothing"));
     } else if !place.contains("://") || place.starts_with("file://") {
+        check_path(place.strip_prefix("file://").unwrap_or(place)).map_err(|why| invalid(&why))?;
         return Ok(None);
     }
-    let url = place
-        .parse()
-        .map_err(|why: url::ParseError| invalid(&why))?;
+    let url = url::Url::parse(place).map_err(|why| invalid(&why))?;
+    // The clients would ignore these, and print them in their errors.
+    if url.password().is_some() || url.query().is_some() {
+        return Err(invalid(
+            &"keys and options go into variables, such as AWS_ACCESS_KEY_ID",
+        ));
+    }
     // The clients also take names such as `token` or `timeout`, which may be meant for others.
     let variables = std::env::vars_os().filter_map(|(name, value)| {
         let name = name.into_string().ok()?;
@@ -312,5 +354,25 @@ impl fmt::Display for Borrowed {
 impl fmt::Debug for Borrowed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
+    }
+}
+
+#[test]
+fn a_mistyped_place_is_refused_without_its_secret() {
+    for place in [
+        "s3:/shop",
+        "s3:shop",
+        "~/archive",
+        "-",
+        "s3://key:secret@shop/archive",
+        "s3://key:se/cret@shop",
+        "s3:/key:secret@shop",
+        "s3://shop?token=secret",
+    ] {
+        let failure = create(place).expect_err(place);
+        assert!(
+            failure.code == SETTINGS && !failure.why.contains("cret"),
+            "{failure:?}"
+        );
     }
 }

@@ -1,6 +1,8 @@
 //! Commands against hosts in this process. The test of the runbook has real processes.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod shell;
+
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
@@ -102,22 +104,35 @@ impl Site {
     }
 
     async fn answering(&self, words: &[&str], answer: Option<fn() -> String>) -> Said {
+        self.piped(words, answer, Vec::new()).await.0
+    }
+
+    /// Runs a command with this input. Also returns the bytes of its output.
+    async fn piped(
+        &self,
+        words: &[&str],
+        answer: Option<fn() -> String>,
+        input: Vec<u8>,
+    ) -> (Said, Vec<u8>) {
         let dir = self.cluster.dir(1).display().to_string();
         let call = resolve(&[&["--dir", &dir], words].concat()).unwrap();
         let (output, notes) = (Buffer::default(), Buffer::default());
         let mut terminal = Terminal {
+            input: Box::new(io::Cursor::new(input)),
             output: Box::new(output.clone()),
+            is_screen: false,
             notes: Box::new(notes.clone()),
             answer,
             is_json: false,
         };
         let outcome = client::carry_out(&self.console, call, &mut terminal).await;
-        let text = |buffer: Buffer| String::from_utf8(lock(&buffer.0).clone()).unwrap();
-        Said {
+        let text = |buffer: &Buffer| String::from_utf8_lossy(&lock(&buffer.0)).into_owned();
+        let said = Said {
             code: terminal.finish(outcome),
-            output: text(output),
-            notes: text(notes),
-        }
+            output: text(&output),
+            notes: text(&notes),
+        };
+        (said, lock(&output.0).clone())
     }
 
     /// Returns the output of a command that asks nothing.
@@ -517,6 +532,7 @@ fn a_flag_overrides_the_file_and_a_mistyped_key_is_named() {
         ("yes = true", "\"yes\" is no setting"),
         ("reuse-id = 'no'", "reuse-id has to be true or false"),
         ("id = 1", "--seeds"),
+        ("id = 1\nseeds = '1=a:1 2=b:1'", "with commas"),
         ("id = 'one'\nseeds = '1=a:1'", "--id"),
     ] {
         let failure = with(text, &["run"]).err().unwrap();

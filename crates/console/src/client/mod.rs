@@ -4,6 +4,7 @@
 //! process. Everything else goes to the host as words.
 
 mod conversation;
+mod files;
 mod past;
 
 use std::path::{Path, PathBuf};
@@ -19,7 +20,8 @@ use crate::arguments::{Backup, Call, Command, Global, Restore, Words, program};
 use crate::failure::{Failure, UNKNOWN};
 use crate::link::{Frame, Link, lock};
 use crate::machines::Look;
-use crate::output::{Terminal, size};
+use crate::output::Terminal;
+use crate::signals::Signals;
 use crate::store::{self, Lent};
 use crate::{Console, Result, socket};
 
@@ -27,7 +29,8 @@ use self::conversation::Files;
 
 /// Time for which `wait` looks for a host that is starting.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
-const INTERRUPTED: i32 = 130;
+/// Shells add the number of a signal to this exit code.
+const SIGNALLED: i32 = 128;
 
 struct Client<'a> {
     console: &'a Console,
@@ -59,13 +62,16 @@ impl Exposed {
         self.has_begun.load(Ordering::Relaxed).then_some(fate)
     }
 
-    /// Ends the process at Ctrl-C. A return from `main` would wait for a replay that blocks.
-    async fn end_at_interrupt(self: Arc<Self>) {
-        if tokio::signal::ctrl_c().await.is_ok() {
-            lock(&self.folders).clear();
+    /// Ends the process at a signal. A return from `main` would wait for a replay that blocks.
+    async fn end_at_signal(self: Arc<Self>, signals: Option<Signals>) {
+        if let Some(mut signals) = signals {
+            let number = signals.next().await;
+            // The lock is kept, so that the command makes no further folder.
+            let mut folders = lock(&self.folders);
+            folders.clear();
             let fate = self.fate_of_order().unwrap_or("the cluster is unchanged");
             Terminal::of_process().note(&format!("\n{}: interrupted: {fate}", program()));
-            std::process::exit(INTERRUPTED);
+            std::process::exit(SIGNALLED + number);
         }
     }
 }
@@ -76,7 +82,7 @@ pub(crate) async fn carry_out<A>(
     terminal: &mut Terminal,
 ) -> Result {
     let exposed = Arc::<Exposed>::default();
-    let interrupt = tokio::spawn(Arc::clone(&exposed).end_at_interrupt());
+    let interrupt = tokio::spawn(Arc::clone(&exposed).end_at_signal(Signals::take().ok()));
     terminal.is_json = call.line.global.json;
     let mut client = Client {
         console,
@@ -93,7 +99,7 @@ pub(crate) async fn carry_out<A>(
 }
 
 impl Client<'_> {
-    async fn run(&mut self, command: &Command, words: Words) -> Result {
+    async fn run(&mut self, command: &Command, mut words: Words) -> Result {
         match command {
             Command::Show { log, view } if view.when.is_past() => {
                 self.look(log, &view.when, Look::State, None).await
@@ -108,8 +114,17 @@ impl Client<'_> {
                 view,
                 ..
             } if view.when.is_past() => {
-                self.look(log, &view.when, Look::Query(statement), Some(true))
+                let statement = self.text_of(statement)?;
+                self.look(log, &view.when, Look::Query(&statement), Some(true))
                     .await
+            }
+            Command::Sql {
+                statement: text, ..
+            }
+            | Command::Execute { command: text, .. } => {
+                let link = self.connect().await?;
+                words.replace_last(&self.text_of(text)?);
+                self.ask(link, &words, Files::default()).await
             }
             Command::Commands(commands) => self.commands(commands).await,
             Command::Spans {
@@ -169,14 +184,25 @@ impl Client<'_> {
         let mut builder = tempfile::Builder::new();
         #[cfg(unix)]
         builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+        let mut folders = lock(&self.exposed.folders);
         let folder = builder.tempdir_in(parent).map_err(Failure::at(parent))?;
         let path = folder.path().to_owned();
-        lock(&self.exposed.folders).push(folder);
+        folders.push(folder);
         Ok(path)
     }
 
+    fn temporary_folder(&self) -> Result<PathBuf> {
+        self.folder_in(&std::env::temp_dir())
+            .map_err(|Failure { code, why }| {
+                Failure::new(
+                    code,
+                    format_args!("{why}: name another temporary folder in TMPDIR"),
+                )
+            })
+    }
+
     async fn show(&mut self, words: &Words) -> Result {
-        let path = self.folder_in(&std::env::temp_dir())?.join("state");
+        let path = self.temporary_folder()?.join("state");
         let files = Files {
             received: Some(&path),
             ..Files::default()
@@ -199,31 +225,7 @@ impl Client<'_> {
             self.lend(&link, store::create(&backup.to)?.store(), true);
             return self.ask(link, words, Files::default()).await;
         };
-        // Beside its place, so that only a whole file replaces an earlier one.
-        let target = Path::new(&backup.to);
-        let target = std::path::absolute(target).map_err(Failure::at(target))?;
-        let parent = target.parent().unwrap_or(&target);
-        let path = self.folder_in(parent)?.join("backup");
-        let files = Files {
-            received: Some(&path),
-            ..Files::default()
-        };
-        self.ask(link, words, files).await?;
-        let index = Cluster::describe_backup(&path)
-            .map_err(Failure::at(&path))?
-            .position;
-        let bytes = path.metadata().map_err(Failure::at(&path))?.len();
-        std::fs::rename(&path, &target).map_err(Failure::at(&target))?;
-        let synced = std::fs::File::open(parent).and_then(|parent| parent.sync_all());
-        synced.map_err(Failure::at(parent))?;
-        self.terminal.print(&if self.global.json {
-            format!(
-                "{}\n",
-                serde_json::json!({ "log": name, "index": index, "bytes": bytes })
-            )
-        } else {
-            format!("saved {name:?} up to index {index}, in {}\n", size(bytes))
-        })
+        self.back_up_log(link, words, name, &backup.to).await
     }
 
     async fn restore(&mut self, restore: &Restore, mut words: Words) -> Result {
@@ -239,8 +241,14 @@ impl Client<'_> {
         if let Some(place) = &restore.when.source.from {
             self.lend(&link, store::open(place)?.store(), false);
         }
+        let file = restore.file.as_ref();
+        let file = file
+            .map(|file| self.backup_in(file, restore.keep_times))
+            .transpose()?;
+        // The host may run a release without that flag.
+        words.remove("keep-times");
         let files = Files {
-            sent: restore.file.as_deref(),
+            sent: file.as_deref(),
             ..Files::default()
         };
         self.ask(link, &words, files).await

@@ -2,9 +2,8 @@
 
 use std::sync::Mutex;
 
-use bytes::Bytes;
-use quorate::archive::{Archive, ArchiveError, Moment, Offline, Span};
-use quorate::{FeedEntry, Position, Timestamp};
+use quorate::archive::{Archive, ArchiveError, Moment, Offline};
+use quorate::{Position, Timestamp};
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -100,7 +99,7 @@ impl Client<'_> {
     }
 
     fn offline(&self) -> Result<Offline> {
-        let folder = self.folder_in(&std::env::temp_dir())?;
+        let folder = self.temporary_folder()?;
         Ok(Offline::new(folder, |config| self.console.apply_to(config)))
     }
 
@@ -139,15 +138,14 @@ impl Client<'_> {
         let archive = self.open(&choice.source, Some(name)).await?;
         let until = choice.until.unwrap_or_default();
         let machine = machine_of(self.console, &archive, name, until).await?;
+        let since = choice.since.unwrap_or(Moment::Index(Position::ZERO));
         let count = choice
             .last
-            .or(choice.since.map(|_| usize::MAX))
-            .unwrap_or(LAST_COMMANDS);
-        let mut commands = match choice.since {
-            Some(since) => archive.commands(name, since, until).await?,
-            None => last_commands(&archive, name, until, count).await?,
+            .or(choice.since.is_none().then_some(LAST_COMMANDS));
+        let commands = match count {
+            Some(count) => archive.last_commands(name, since, until, count).await?,
+            None => archive.commands(name, since, until).await?,
         };
-        commands.drain(..commands.len().saturating_sub(count));
         let rows = commands.iter().map(|entry| {
             let time = moments::show(entry.time.unwrap_or_default());
             [
@@ -174,9 +172,9 @@ impl Client<'_> {
             self.terminal
                 .print(&table(&["INDEX", "TIME", "COMMAND"], rows))?;
         }
-        if choice.last.is_none() && commands.len() == count {
+        if choice.last.is_none() && Some(commands.len()) == count {
             self.terminal.note(&format!(
-                "These are the last {count} commands. --since or --last shows more."
+                "These are the last {LAST_COMMANDS} commands. --since or --last shows more."
             ));
         }
         Ok(())
@@ -260,62 +258,4 @@ impl Client<'_> {
         self.terminal.print(&text)?;
         outcome
     }
-}
-
-/// Returns at least the last `count` commands up to a moment, if the archive has so many.
-async fn last_commands(
-    archive: &Archive,
-    name: &str,
-    until: Moment,
-    count: usize,
-) -> Result<Vec<FeedEntry<Bytes>>> {
-    let mut spans = archive.spans(name).await?;
-    spans.retain(|span| match until {
-        Moment::Index(index) => span.first.position <= index,
-        Moment::Time(time) => span.first.time <= time,
-        Moment::Point(point) => span.first.time <= point.time,
-        _ => true,
-    });
-    let mut all = Vec::new();
-    let mut until = until;
-    while let Some(span) = spans.pop().filter(|_| all.len() < count) {
-        // In ever longer parts, because a span may hold a week of commands.
-        let mut reach = 2 * count.min(1 << 40) as u64 + 1;
-        loop {
-            let (from, is_whole) = reach_back(&span, until, reach);
-            let mut commands = archive.commands(name, from, until).await?;
-            // Another log with that name may have had the same indexes.
-            let times = Some(span.first.time)..=Some(span.last.time);
-            commands.retain(|command| times.contains(&command.time));
-            if is_whole || commands.len() >= count {
-                all.splice(..0, commands);
-                break;
-            }
-            reach = reach.saturating_mul(8);
-        }
-        until = spans
-            .last()
-            .map_or(until, |former| Moment::Index(former.last.position));
-    }
-    Ok(all)
-}
-
-/// Returns the moment that lies so many entries, or else milliseconds, before `until`. Returns
-/// `true` with the beginning of the span.
-fn reach_back(span: &Span, until: Moment, reach: u64) -> (Moment, bool) {
-    let Span { first, last, .. } = *span;
-    let end = match until {
-        Moment::Time(time) => {
-            let from = Timestamp(time.min(last.time).0.saturating_sub(reach));
-            return (Moment::Time(from.max(first.time)), from <= first.time);
-        }
-        Moment::Index(index) => index.min(last.position),
-        Moment::Point(point) => point.position.min(last.position),
-        _ => last.position,
-    };
-    let from = Position(end.0.saturating_sub(reach));
-    (
-        Moment::Index(from.max(first.position.next())),
-        from <= first.position,
-    )
 }

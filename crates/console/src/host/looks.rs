@@ -1,10 +1,12 @@
 //! Lists of hosts and logs, and waits.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
-use quorate::{ClusterError, FindingLevel, Goal, Health, LogHealth, NodeId};
+use quorate::{
+    Catalog, ClusterError, FindingLevel, Goal, Health, HostState, LogHealth, NodeId, Policy,
+};
 use tokio::time::{sleep, timeout};
 
 use super::session::Session;
@@ -87,13 +89,17 @@ impl Session {
     pub(super) async fn wait(&self, time_max: Option<Duration>, goal: Awaited<'_>) -> Result {
         let cluster = self.cluster();
         let reached = async {
-            if goal == Awaited::All {
+            if matches!(goal, Awaited::All | Awaited::Active(_)) {
                 cluster.until_settled().await?;
             }
-            while !goal.is_met(&cluster.health().await) {
+            loop {
+                let is_met = goal.is_met(&cluster.health().await);
+                goal.check_is_wanted(&cluster.catalog())?;
+                if is_met {
+                    return Ok(());
+                }
                 sleep(LOOK_EVERY).await;
             }
-            Ok(())
         };
         let tell = async {
             loop {
@@ -125,19 +131,73 @@ impl Session {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Awaited<'a> {
     All,
-    Log(&'a str),
+    Log(&'a str, Wanted<'a>),
+    Active(NodeId),
     Drained(NodeId),
     Removed(NodeId),
     /// The version of a kind.
     Version(&'a str, u16),
 }
 
+/// The goal that an order has given a log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wanted<'a> {
+    Hosts(&'a [NodeId]),
+    Copies(usize),
+    Policy(Policy),
+}
+
 impl Awaited<'_> {
+    /// Fails if the cluster has given the goal up, which would look as if it were met.
+    fn check_is_wanted(self, catalog: &Catalog) -> Result {
+        let instead = match self {
+            Self::All | Self::Version(..) => None,
+            Self::Log(name, wanted) => match catalog.find(name) {
+                None => Some(format!("log {name:?} is dropped")),
+                Some((_, log)) => {
+                    let mut hosts = &log.wanted_hosts;
+                    if hosts.is_empty() {
+                        hosts = &log.hosts;
+                    }
+                    let policy = log.wanted_policy.unwrap_or(log.policy);
+                    match wanted {
+                        Wanted::Hosts(named)
+                            if BTreeSet::from_iter(named) != hosts.iter().collect() =>
+                        {
+                            Some(format!("log {name:?} has the hosts {}", list(hosts)))
+                        }
+                        Wanted::Copies(copies) if copies != usize::from(log.copies) => Some(
+                            format!("the copies of log {name:?} are set to {}", log.copies),
+                        ),
+                        Wanted::Policy(named) if named != policy => {
+                            Some(format!("log {name:?} has the policy {policy}"))
+                        }
+                        _ => None,
+                    }
+                }
+            },
+            Self::Active(host) | Self::Drained(host) | Self::Removed(host) => {
+                let state = catalog.state_of(host);
+                let is_wanted = match self {
+                    Self::Active(_) => state == HostState::Active,
+                    Self::Drained(_) => state != HostState::Active,
+                    _ => matches!(state, HostState::Leaving | HostState::Removed),
+                };
+                (!is_wanted).then(|| format!("host {host} is {state}"))
+            }
+        };
+        instead.map_or(Ok(()), |instead| {
+            Err(Failure::refused(format_args!(
+                "the goal was replaced before it was met: {instead}"
+            )))
+        })
+    }
+
     /// Returns `true` if a log keeps it from being met.
     fn waits_for(self, log: &LogHealth) -> bool {
         match self {
-            Self::All => !is_in_place(log),
-            Self::Log(name) => log.name == name && !is_in_place(log),
+            Self::All | Self::Active(_) => !is_in_place(log),
+            Self::Log(name, _) => log.name == name && !is_in_place(log),
             Self::Drained(host) | Self::Removed(host) => {
                 log.hosts.contains(&host) || log.copies.iter().any(|copy| copy.host == host)
             }
@@ -149,8 +209,8 @@ impl Awaited<'_> {
         let mut hosts = health.hosts.iter();
         let mut kinds = health.kinds.iter();
         let is_met = match self {
-            Self::All => health.is_settled(),
-            Self::Log(_) => true,
+            Self::All | Self::Active(_) => health.is_settled(),
+            Self::Log(..) => true,
             Self::Drained(id) => !health.catalog.hosts.contains(&id),
             Self::Removed(id) => hosts.all(|host| host.id != id),
             Self::Version(name, version) => {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate::{Health, HostHealth, HostState, LogHealth, LogSpec, NodeId, Policy, Position};
 
-use super::looks::Awaited;
+use super::looks::{Awaited, Wanted};
 use super::session::Session;
 use crate::arguments::{Goals, Order, Wait};
 use crate::failure::{Failure, UNKNOWN};
@@ -91,7 +91,7 @@ impl Session {
                 self.begin(what, cluster.set_copies(&log, copies)).await?;
                 self.ordered(
                     wait,
-                    Awaited::Log(&log),
+                    Awaited::Log(&log, Wanted::Copies(copies)),
                     &format!("the number of copies of log {log:?} is {copies}"),
                 )
                 .await
@@ -100,15 +100,12 @@ impl Session {
                 let hosts: Vec<_> = hosts.into_iter().map(NodeId).collect();
                 self.confirm_goals(&log, None, Some(hosts.len())).await?;
                 let moved = cluster.move_to(&log, &hosts);
+                let awaited = Awaited::Log(&log, Wanted::Hosts(&hosts));
                 let hosts = list(&hosts);
                 self.begin(format!("move log {log:?} to hosts {hosts}"), moved)
                     .await?;
-                self.ordered(
-                    wait,
-                    Awaited::Log(&log),
-                    &format!("log {log:?} is on hosts {hosts}"),
-                )
-                .await
+                self.ordered(wait, awaited, &format!("log {log:?} is on hosts {hosts}"))
+                    .await
             }
             Order::Promote { log, host, force } => self.promote(&log, host, force).await,
             Order::Switch { kind, wait } => self.switch(kind.as_deref(), wait).await,
@@ -150,8 +147,12 @@ impl Session {
         };
         let added = self.cluster().add(host, address);
         self.begin(format!("add host {host}"), added).await?;
-        self.ordered(wait, Awaited::All, &format!("host {host} is active"))
-            .await
+        self.ordered(
+            wait,
+            Awaited::Active(host),
+            &format!("host {host} is active"),
+        )
+        .await
     }
 
     async fn drain(&mut self, host: NodeId, wait: Wait) -> Result {
@@ -241,7 +242,7 @@ impl Session {
             .await?;
         self.ordered(
             wait,
-            Awaited::Log(name),
+            Awaited::Log(name, Wanted::Policy(policy)),
             &format!("log {name:?} has the policy {policy}"),
         )
         .await

@@ -14,7 +14,7 @@ use super::Host;
 use crate::Result;
 use crate::failure::Failure;
 use crate::link::{Frame, Link, PART_BYTES, lock, lost};
-use crate::output::{self, PROGRESS_EVERY};
+use crate::output::{PROGRESS_EVERY, with_marks};
 
 /// An order that has begun, for the status.
 #[derive(Clone)]
@@ -81,11 +81,12 @@ impl Session {
     }
 
     pub(super) async fn print_json(&self, value: &(impl Serialize + Sync)) -> Result {
-        self.print(&output::json(value, false)?).await
+        self.print(&crate::json::json(value, false)?).await
     }
 
     /// Says that the command has succeeded.
     pub(super) async fn done(&self, what: &str) -> Result {
+        let what = with_marks(what);
         if self.is_json {
             self.print_json(&json!({ "done": what })).await
         } else {

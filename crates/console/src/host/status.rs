@@ -11,7 +11,7 @@ use super::session::Session;
 use crate::Result;
 use crate::failure::Failure;
 use crate::link::lock;
-use crate::output::{counted, escape};
+use crate::output::{counted, escape, with_marks};
 
 /// Number of the logs that are shown for one problem. One dead host gives thousands the same.
 const SHOWN_MAX: usize = 3;
@@ -137,6 +137,7 @@ fn describe(finding: &Finding, names: &HashMap<LogId, &str>, own: NodeId) -> Str
         escape(&finding.what(), false),
         escape(&finding.next_step(), false)
     );
+    text = with_marks(&text);
     let mut place = own;
     for command in &finding.commands {
         let host = command.host.unwrap_or(place);

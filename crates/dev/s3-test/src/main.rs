@@ -1,5 +1,8 @@
 //! Archives a cluster to the S3 server on a port of loopback, and restores it. `run.sh` starts both.
 
+mod console;
+
+use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +12,7 @@ use quorate::{
     ApplyContext, Cluster, ClusterConfig, LogSpec, NodeId, Queryable, TestCluster,
     TypedStateMachine,
 };
+use quorate_console::Console;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
@@ -140,11 +144,14 @@ async fn read_packs(archive: &Archive) -> Result {
 }
 
 #[tokio::main]
-async fn main() -> Result {
-    let port = std::env::args()
-        .nth(1)
-        .ok_or("start crates/dev/s3-test/run.sh")?
-        .parse()?;
+async fn main() -> Result<ExitCode> {
+    let first = std::env::args().nth(1);
+    let first = first.ok_or("start crates/dev/s3-test/run.sh")?;
+    if first == "--dir" {
+        let console = Console::new("1").machine("texts", Texts::default);
+        return Ok(console.main(async |_| Ok(())).await);
+    }
+    let port = first.parse()?;
     assert!(matches!(
         connect(port, "wrong")?.logs().await,
         Err(ArchiveError::Store(_))
@@ -154,6 +161,7 @@ async fn main() -> Result {
     timeout(limit, undo(&archive)).await??;
     timeout(limit, restore_and_expire(&archive)).await??;
     timeout(limit, read_packs(&archive)).await??;
-    println!("the archive works with S3");
-    Ok(())
+    console::check(port)?;
+    println!("the archive and the console work with S3");
+    Ok(ExitCode::SUCCESS)
 }

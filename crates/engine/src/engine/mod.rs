@@ -460,7 +460,8 @@ pub fn panic_message(panic: &(dyn Any + Send)) -> &str {
 fn report_panic(command: Option<&Halted>, io: &mut dyn Io) {
     if let Some(error) = command {
         tracing::error!(
-            %error,
+            // A panic may quote a client's text, whose lines must not pass for events.
+            error = ?error.to_string(),
             "this member keeps its log, but serves only local reads of the state before that command: \
              restart it with a program that can apply the command"
         );

@@ -416,7 +416,14 @@ pub(super) fn on_listening(settings: &mut Settings, socket: &str) {
 /// Fails unless other hosts can dial an address.
 pub(super) fn check_address(address: &str) -> Result<(), String> {
     let socket = address.parse::<SocketAddr>();
-    if port_of(address).is_none() {
+    let is_in_name = |letter: char| letter.is_ascii_alphanumeric() || "-._".contains(letter);
+    let host = address.rsplit_once(':').map_or("", |(host, _)| host);
+    // The resolver also takes IPv6 without brackets, and with the name of an interface.
+    let ip = host.split('%').next().unwrap_or(host);
+    let is_host = socket.is_ok()
+        || ip.parse::<IpAddr>().is_ok()
+        || (!host.is_empty() && host.chars().all(is_in_name));
+    if port_of(address).is_none() || !is_host {
         return Err(format!("{address:?} is no address: write host:port"));
     } else if socket.is_ok_and(|it| it.ip().is_unspecified()) {
         return Err(format!(

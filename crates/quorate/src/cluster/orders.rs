@@ -281,6 +281,10 @@ impl Cluster {
     pub async fn add(&self, host: NodeId, address: impl Into<String>) -> Result<(), ClusterError> {
         let address = address.into();
         check_address(&address).map_err(ClusterError::Refused)?;
+        if address.ends_with(":0") {
+            let why = format!("others cannot dial {address}: name the port of that host");
+            return Err(ClusterError::Refused(why));
+        }
         let add = Order::Add(host, HostRecord::at(address));
         self.order(vec![add, Order::Host(host, HostState::Active)])
             .await

@@ -14,6 +14,8 @@ use crate::archive::{Archive, ArchiveError, Moment, Point, Result};
 
 /// Size of the largest list.
 const BYTES_MAX: usize = 256 << 20;
+/// Bytes that a search from the end reads ahead. It mostly needs only one piece.
+const BACK_BYTES_MAX: u64 = 1 << 20;
 
 struct Search {
     from: Moment,
@@ -65,25 +67,108 @@ impl Archive {
         })
         .await
     }
+
+    /// Returns the last `count` of the [commands](Self::commands) between two moments. It reads
+    /// from the end, and passes over the gaps that [`Self::spans`] shows.
+    ///
+    /// # Errors
+    /// As [`Self::commands`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
+    pub async fn last_commands(
+        &self,
+        name: &str,
+        from: Moment,
+        to: Moment,
+        count: usize,
+    ) -> Result<Vec<FeedEntry<Bytes>>> {
+        boxed(async {
+            let mut histories = self.histories(name).await?;
+            let mut search = Search {
+                from,
+                to,
+                found: Vec::new(),
+                bytes: 0,
+            };
+            for number in (0..histories.0.len()).rev() {
+                let (known, bytes) = (search.found.len(), search.bytes);
+                loop {
+                    match search
+                        .read_back(self, &mut histories.0[number], count)
+                        .await
+                    {
+                        Ok(true) => break,
+                        Ok(false) => search.found.truncate(known),
+                        Err(ArchiveError::Damaged(why)) => return Err(histories.unavailable(why)),
+                        Err(error) => return Err(error),
+                    }
+                    search.bytes = bytes;
+                }
+            }
+            search.found.truncate(count);
+            search.found.reverse();
+            Ok(search.found)
+        })
+        .await
+    }
 }
 
 impl Search {
+    fn wants(&self, object: &Object) -> bool {
+        object.is_piece() && !self.from.follows(object.last) && self.to.includes(object.start())
+    }
+
+    /// Adds commands, the latest first, until it has `count`. Returns the same as [`Self::read`].
+    async fn read_back(
+        &mut self,
+        archive: &Archive,
+        history: &mut History,
+        count: usize,
+    ) -> Result<bool> {
+        let mut last = history.chain.0.first().map_or_default(Object::start);
+        let mut wanted = Vec::new();
+        for object in &history.chain.0 {
+            if self.wants(object) {
+                wanted.push((*object, last));
+            }
+            last = last.max(object.last);
+        }
+        wanted.reverse();
+        let requests: Vec<_> = wanted
+            .iter()
+            .map(|(piece, _)| history.request(archive, *piece))
+            .collect();
+        let mut fetched = ReadAhead::new(BACK_BYTES_MAX, requests.into_iter());
+        for (object, before) in wanted {
+            let known = self.found.len();
+            if known >= count {
+                break;
+            }
+            let piece = fetched.next().await;
+            if matches!(piece, Err(ArchiveError::Damaged(_)))
+                && !history.on_unreadable(archive, object).await?
+            {
+                return Ok(false);
+            }
+            self.add(piece?.starting_at(before.position.next()), before.time)?;
+            self.found[known..].reverse();
+        }
+        Ok(true)
+    }
+
     /// Returns `false` if the history has changed, and has to be read again.
     async fn read(&mut self, archive: &Archive, history: &mut History) -> Result<bool> {
         let mut last = history.chain.0.first().map_or_default(Object::start);
-        let (from, to) = (self.from, self.to);
-        let is_wanted = move |object: &Object| {
-            object.is_piece() && !from.follows(object.last) && to.includes(object.start())
-        };
         let objects = history.chain.0.clone();
-        let wanted = objects.iter().copied().filter(is_wanted);
+        let wanted = objects.iter().copied().filter(|object| self.wants(object));
         let requests: Vec<_> = wanted
             .map(|piece| history.request(archive, piece))
             .collect();
         let mut fetched = ReadAhead::new(ahead::BYTES_MAX.get_u64(), requests.into_iter());
         for object in objects {
             self.check_gap(last, object.start())?;
-            if is_wanted(&object) {
+            if self.wants(&object) {
                 let piece = fetched.next().await;
                 if matches!(piece, Err(ArchiveError::Damaged(_)))
                     && !history.on_unreadable(archive, object).await?
