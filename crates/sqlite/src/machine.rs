@@ -244,6 +244,10 @@ impl DiskMachine for Sqlite {
         Some(BUILD_NAME.clone())
     }
 
+    fn as_sent(command: &[u8]) -> &[u8] {
+        Command::without_key(command)
+    }
+
     fn agrees_with_build(&self, former: &str) -> bool {
         !self.may_differ && build_name::succeeds(former)
     }

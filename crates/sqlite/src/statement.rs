@@ -311,6 +311,10 @@ impl Command {
         }
     }
 
+    pub(crate) fn without_key(bytes: &[u8]) -> &[u8] {
+        Self::split(bytes).map_or(bytes, |(_, rest)| &bytes[..bytes.len() - rest.len()])
+    }
+
     /// Returns a command, and the bytes behind it.
     fn split(bytes: &[u8]) -> Option<(Self, &[u8])> {
         postcard::take_from_bytes(bytes)

@@ -33,6 +33,7 @@ pub(super) enum Constructors {
         may_be_slow: bool,
         build: fn() -> Option<String>,
         agrees_with_build: fn(&AnyMachine, &str) -> bool,
+        as_sent: fn(&[u8]) -> &[u8],
     },
 }
 
@@ -60,6 +61,16 @@ impl Constructors {
             may_be_slow: S::MAY_BE_SLOW || !S::IS_ALWAYS_QUICK,
             build: S::build,
             agrees_with_build: |machine, former| machine.downcast::<S>().agrees_with_build(former),
+            as_sent: S::as_sent,
+        }
+    }
+
+    /// As [`DiskMachine::as_sent`].
+    #[inline]
+    pub(super) fn as_sent<'a>(&self, command: &'a [u8]) -> &'a [u8] {
+        match self {
+            Self::OnDisk { as_sent, .. } => as_sent(command),
+            Self::InMemory { .. } => command,
         }
     }
 
@@ -97,7 +108,7 @@ impl Constructors {
 /// Source of the machines of one log.
 #[derive(Clone)]
 pub(super) struct Factory {
-    constructors: Constructors,
+    pub(super) constructors: Constructors,
     pub(super) log: Arc<LogContext>,
     folders: Arc<Folders>,
     pub(super) builds: Option<Arc<Builds>>,

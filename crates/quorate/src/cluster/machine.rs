@@ -54,12 +54,14 @@ impl AnyMachine {
         let guard = &self.factory.guard;
         if guard.leaves_out(at.position, command) {
             return None;
-        } else if guard.holds_back(at.position, command) {
+        }
+        let sent = self.factory.constructors.as_sent(command);
+        if guard.holds_back(at.position, sent) {
             self.is_held_back = true;
             return None;
         }
         self.last_command = at.position;
-        let applied = guard.apply(at.position, command, || apply(&mut *self.inner));
+        let applied = guard.apply(at.position, sent, || apply(&mut *self.inner));
         guard.on_applied(at.position, self.inner.halted());
         Some(applied)
     }
@@ -248,7 +250,7 @@ macro_rules! erase {
             }
 
             fn check_command(&self, command: &[u8]) -> Result<(), RequestError> {
-                self.factory.guard.check(command)?;
+                self.factory.guard.check(self.factory.constructors.as_sent(command))?;
                 self.inner.check_command(command)
             }
 

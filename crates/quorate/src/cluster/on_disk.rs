@@ -52,6 +52,13 @@ pub trait DiskMachine: ClusterMachine {
         false
     }
 
+    /// Returns a command without what [`accept_command`](ClusterMachine::accept_command) has added.
+    /// By these bytes, a host knows a command that has stopped a log when it is sent again.
+    #[doc(hidden)]
+    fn as_sent(command: &[u8]) -> &[u8] {
+        command
+    }
+
     /// Opens the state that [`Self::close`] has left in `folder`. In an empty folder, it creates the
     /// state before the first command.
     ///

@@ -1,6 +1,6 @@
 //! SQL that has another result under the fourth rules, and the update to their SQLite.
 
-use quorate::{DiskMachine, SnapshotSource, StateMachine};
+use quorate::{ClusterMachine, DiskMachine, SnapshotSource, StateMachine};
 use quorate_sqlite::{ImportOptions, SqlError, Sqlite};
 use tempfile::TempDir;
 
@@ -18,6 +18,14 @@ fn two_databases_draw_other_tokens_at_the_same_index_and_time() {
     assert_ne!(token(4), token(4));
     let without_key = Copies::switched("").apply_stored(&command(&["SELECT random()"]));
     assert!(matches!(without_key, Err(SqlError::Refused(_))));
+}
+
+#[test]
+fn a_command_that_is_sent_again_is_known_despite_its_new_key() {
+    let sent = command(&["SELECT 1"]);
+    let stored = [(); 2].map(|()| Sqlite::accept_command(sent.clone().into()).unwrap());
+    assert_ne!(stored[0], stored[1]);
+    assert!(stored.iter().all(|stored| Sqlite::as_sent(stored) == sent));
 }
 
 #[test]

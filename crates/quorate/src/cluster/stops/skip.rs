@@ -17,6 +17,7 @@ use super::probe::{Probe, Wanted};
 use super::remains::{Copies, Reaches, Remains};
 use super::service::Ask;
 use super::{Guard, Stop};
+use crate::cluster::kind::Kinds;
 use crate::cluster::restore::{Origin, RESTORING, Restore};
 use crate::cluster::{Cluster, ClusterError, Pending};
 
@@ -243,7 +244,7 @@ impl Cluster {
             let remains = copies.read(right_state).await?;
             let origin = self.build(&copies, remains, decision).await?;
             // Callers that got no reply send the command again, as soon as the replacement serves.
-            for command in decision.fingerprints(&copies.log.kind) {
+            for command in decision.fingerprints(&self.0.front.kinds, &copies.log.kind) {
                 copies.tell_cluster(Ask::Ban(replacement, command)).await;
             }
             Ok(origin)
@@ -353,10 +354,11 @@ impl Decision {
         }
     }
 
-    fn fingerprints(&self, kind: &str) -> BTreeSet<Fingerprint> {
+    fn fingerprints(&self, kinds: &Kinds, kind: &str) -> BTreeSet<Fingerprint> {
+        let constructors = &kinds.0[kind].constructors;
         let commands = self.commands.iter();
         commands
-            .map(|one| Fingerprint::of(kind, &one.command))
+            .map(|one| Fingerprint::of(kind, constructors.as_sent(&one.command)))
             .collect()
     }
 
