@@ -40,6 +40,7 @@ mod arguments;
 mod client;
 mod durations;
 mod failure;
+mod former;
 mod host;
 mod json;
 mod link;
@@ -85,6 +86,8 @@ pub struct Console {
     release: String,
     command: Option<String>,
     machines: Machines,
+    /// Name of the kind that was added last.
+    last_kind: String,
     configure: Vec<Configure>,
 }
 
@@ -96,6 +99,7 @@ impl Console {
             release: release.into(),
             command: None,
             machines: Machines::default(),
+            last_kind: String::new(),
             configure: Vec::new(),
         }
     }
@@ -150,6 +154,7 @@ impl Console {
 
     fn with_format<S: ClusterMachine<Query: Sync>, F: Format<S>>(mut self, kind: &str) -> Self {
         self.machines.add::<S, F>(kind);
+        kind.clone_into(&mut self.last_kind);
         self
     }
 

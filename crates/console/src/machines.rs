@@ -13,6 +13,7 @@ use quorate::{Client, Cluster, ClusterMachine, LogSpec, Queryable, ReadLevel};
 
 use crate::Result;
 use crate::failure::{Failure, SETTINGS};
+use crate::former::Former;
 use crate::json::{json, parse, write_json};
 use crate::output::write_text;
 
@@ -103,6 +104,8 @@ pub(crate) struct Present<'a> {
 pub(crate) trait Machine: Send + Sync {
     fn machine_type(&self) -> TypeId;
     fn version(&self) -> u16;
+    /// Returns the same machine with a former version.
+    fn after(&self, former: Former) -> Arc<dyn Machine>;
     fn schema(&self) -> Option<&'static str>;
     /// Returns a stored command as JSON, in the worst case as a text with its bytes.
     fn describe(&self, command: &[u8]) -> String;
@@ -135,7 +138,24 @@ pub(crate) trait Machine: Send + Sync {
     ) -> Result<LogReport>;
 }
 
-struct Known<S, F>(PhantomData<fn() -> (S, F)>);
+struct Known<S, F> {
+    former: Option<Former>,
+    types: PhantomData<fn() -> (S, F)>,
+}
+
+/// Shows the state in a backup, and blocks.
+pub(crate) fn show_backup<S: ClusterMachine, F: Format<S>>(
+    backup: &Path,
+    kind: &str,
+    output: &mut dyn Write,
+    is_json: bool,
+) -> Result {
+    let state = Cluster::read_backup(backup, kind, |chunks| {
+        S::restore(chunks).map_err(io::Error::other)
+    });
+    let why = |error| Failure::refused(format_args!("this program cannot read the state: {error}"));
+    F::state(&state.map_err(why)?, output, is_json)
+}
 
 #[async_trait]
 impl<S: ClusterMachine<Query: Sync>, F: Format<S>> Machine for Known<S, F> {
@@ -147,22 +167,32 @@ impl<S: ClusterMachine<Query: Sync>, F: Format<S>> Machine for Known<S, F> {
         S::LATEST_VERSION
     }
 
+    fn after(&self, former: Former) -> Arc<dyn Machine> {
+        Arc::new(Self {
+            former: Some(former),
+            types: PhantomData,
+        })
+    }
+
     fn schema(&self) -> Option<&'static str> {
         F::SCHEMA
     }
 
     fn describe(&self, command: &[u8]) -> String {
         let bytes = || serde_json::Value::from(format!("bytes {}", command.escape_ascii()));
-        F::describe(command).unwrap_or_else(|| bytes().to_string())
+        let of_former = self.former.and_then(|former| former.describe(command));
+        let described = of_former.or_else(|| F::describe(command));
+        described.unwrap_or_else(|| bytes().to_string())
     }
 
     fn show(&self, backup: &Path, kind: &str, output: &mut dyn Write, is_json: bool) -> Result {
-        let state = Cluster::read_backup(backup, kind, |chunks| {
-            S::restore(chunks).map_err(io::Error::other)
-        });
-        let why =
-            |error| Failure::refused(format_args!("this program cannot read the state: {error}"));
-        F::state(&state.map_err(why)?, output, is_json)
+        match self
+            .former
+            .filter(|former| former.has_written(backup, kind))
+        {
+            Some(former) => (former.show)(backup, kind, output, is_json),
+            None => show_backup::<S, F>(backup, kind, output, is_json),
+        }
     }
 
     async fn create(&self, log: Present<'_>, spec: LogSpec) -> Result {
@@ -244,8 +274,18 @@ pub(crate) struct Machines(BTreeMap<String, Arc<dyn Machine>>);
 
 impl Machines {
     pub(crate) fn add<S: ClusterMachine<Query: Sync>, F: Format<S>>(&mut self, kind: &str) {
-        let machine = Arc::new(Known::<S, F>(PhantomData));
+        let machine = Arc::new(Known::<S, F> {
+            former: None,
+            types: PhantomData,
+        });
         self.0.insert(kind.to_owned(), machine);
+    }
+
+    /// Gives a kind its former version. The config refuses a call without a kind.
+    pub(crate) fn set_former(&mut self, kind: &str, former: Former) {
+        if let Some(machine) = self.0.get_mut(kind) {
+            *machine = machine.after(former);
+        }
     }
 
     pub(crate) fn get(&self, kind: &str) -> Result<&dyn Machine> {

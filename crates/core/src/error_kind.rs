@@ -54,7 +54,9 @@ impl RequestError {
             Self::NO_MEMORY => ErrorKind::MemoryFull,
             Self::BANNED => ErrorKind::Refused,
             Self::UNDECODABLE | Self::OTHER_TYPE => ErrorKind::Encoding,
-            Self::NOT_SWITCHED | Self::OLDER_MEMBER => ErrorKind::Version,
+            Self::NOT_SWITCHED | Self::OLDER_MEMBER | Self::OUTDATED | Self::SUPERSEDED => {
+                ErrorKind::Version
+            }
             Self::TooLarge { .. } => ErrorKind::TooLarge,
             Self::Unknown => ErrorKind::Unknown,
             Self::Session(_) => ErrorKind::Session,

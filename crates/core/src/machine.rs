@@ -156,6 +156,12 @@ pub trait StateMachine: Sized + Send + 'static {
         false
     }
 
+    /// Does the same for a reply of the type that this machine has replaced.
+    #[doc(hidden)]
+    fn read_former_reply(&self, _stored: &[u8]) -> Option<Self::Reply> {
+        None
+    }
+
     /// Returns [`Self::restore`], or its substitute if the type alone does not tell the machine.
     #[doc(hidden)]
     fn snapshot_reader(&self) -> Restorer<Self> {

@@ -75,6 +75,11 @@ impl RequestError {
     pub const NOT_SWITCHED: Self = Self::further(1);
     /// The version cannot be switched, because not every member is known to have it.
     pub const OLDER_MEMBER: Self = Self::further(2);
+    /// The command or query belongs to a version that the log has left behind.
+    pub const OUTDATED: Self = Self::further(32);
+    /// As [`Self::OUTDATED`], and no earlier attempt at the command has had an effect, or will.
+    #[doc(hidden)]
+    pub const SUPERSEDED: Self = Self::further(33);
     /// The command [adds data](crate::StateMachine::adds_data), and the memory of this member or of a voter
     /// is full. It can succeed once data is removed.
     pub const NO_MEMORY: Self = Self::further(16);
@@ -118,6 +123,10 @@ impl RequestError {
                 "OLDER_MEMBER",
                 "not every member has reported this version: install it on all members, and start or \
                  remove those that are down",
+            ),
+            Self::OUTDATED | Self::SUPERSEDED => (
+                "OUTDATED",
+                "the log has switched to a later version than this client has: update the client",
             ),
             Self::NO_MEMORY => (
                 "NO_MEMORY",

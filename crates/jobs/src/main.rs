@@ -12,6 +12,7 @@ mod outbox;
 mod queue;
 #[cfg(all(test, feature = "simulation"))]
 mod simulated;
+mod v1;
 
 use std::process::ExitCode;
 
@@ -30,6 +31,7 @@ pub(crate) async fn main() -> ExitCode {
     let routes = http::routes().route("/{tenant}/jobs/{job}", delete(cancel));
     Console::new("2.0")
         .machine("queue", Queue::default)
+        .after::<v1::Queue>()
         .main_with(async |cluster, settings| http::serve(cluster, settings, routes).await)
         .await
 }

@@ -15,9 +15,9 @@ pub(crate) struct Queue {
     leases: BTreeMap<u64, Timestamp>,
     /// Tasks that are done, until the tenant has been told. The key is the index of their `Done`.
     pub(crate) outbox: BTreeMap<u64, String>,
-    /// New in version 2. `None` until the switch.
+    /// New in version 2. With a default, the former state needs no conversion.
     #[serde(default)]
-    pub(crate) takes: Option<u64>,
+    pub(crate) takes: u64,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -45,10 +45,7 @@ impl TypedStateMachine for Queue {
         self.advance(at.time);
         match command {
             Command::Put(mut task) => {
-                // A new release may mend a panic at once. Each other result has to stay the same
-                // until the switch.
-                let end = (0..=TASK_BYTES_MAX).rfind(|end| task.is_char_boundary(*end));
-                task.truncate(end.unwrap_or_default());
+                task.truncate(task.floor_char_boundary(TASK_BYTES_MAX));
                 self.jobs.insert(at.position.0, task.clone());
                 Some((at.position.0, task))
             }
@@ -56,7 +53,7 @@ impl TypedStateMachine for Queue {
                 let mut jobs = self.jobs.iter();
                 let (&job, task) = jobs.find(|(job, _)| !self.leases.contains_key(job))?;
                 self.leases.insert(job, at.time.plus_millis(millis));
-                self.takes = self.takes.map(|takes| takes + 1);
+                self.takes += 1;
                 Some((job, task.clone()))
             }
             Command::Done(job) => {
@@ -79,18 +76,6 @@ impl TypedStateMachine for Queue {
 
     fn advance(&mut self, time: Timestamp) {
         self.leases.retain(|_, end| *end > time);
-    }
-
-    fn version_in_force(&self) -> u16 {
-        if self.takes.is_some() { 2 } else { 1 }
-    }
-
-    fn on_switch(&mut self, _: ApplyContext, _: u16) {
-        self.takes = Some(0);
-    }
-
-    fn version_of(command: &Command) -> u16 {
-        1 + u16::from(matches!(command, Command::Cancel(_)))
     }
 }
 

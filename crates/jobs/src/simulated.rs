@@ -17,8 +17,8 @@ use std::time::Duration;
 use quorate::simulation::{Outcome, SimulatedHost, simulate};
 use quorate::{ClientConfig, ClusterClient, LogSpec, Position, ReadLevel};
 
-use super::outbox;
 use super::queue::{Answer, Command, Query, Queue};
+use super::{outbox, v1};
 
 thread_local! {
     /// For each task that a worker has done, whether its tenant has been told.
@@ -44,7 +44,7 @@ async fn former_release(host: SimulatedHost) -> Outcome {
 
 async fn release(host: SimulatedHost) -> Outcome {
     let cluster = host
-        .start(|config| config.machine("queue", Queue::default))
+        .start(|config| config.machine("queue", Queue::default).after::<v1::Queue>())
         .await?;
     let send =
         |notice: outbox::Notice| receive(&notice.tenant, notice.id, notice.fence, notice.task);
@@ -54,7 +54,7 @@ async fn release(host: SimulatedHost) -> Outcome {
 /// Puts jobs and abandons them. Each has to come back, and can then be done once.
 async fn work(config: ClientConfig) -> Outcome {
     let cluster = ClusterClient::connect_with(config).await?;
-    let queue = cluster.log::<Queue>("acme").await?;
+    let queue = cluster.log::<Queue>("acme").await?.after::<v1::Queue>();
     loop {
         let task = format!("task of {:?}", quorate::simulation::elapsed());
         let put = queue.execute(&Command::Put(task.clone())).await?.reply;
@@ -94,7 +94,7 @@ fn no_job_or_notice_is_lost_under_faults_and_an_upgrade() {
             let queue = cluster.log::<Queue>("acme").await?;
             Ok(queue.state(ReadLevel::Linearizable).await?.reply)
         });
-        assert!(queue.takes > Some(0), "the worker goes on under version 2");
+        assert!(queue.takes > 0, "the worker goes on under version 2");
         assert!(!done.is_empty() && queue.outbox.len() <= 1);
     });
 }

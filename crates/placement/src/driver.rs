@@ -275,6 +275,8 @@ pub enum Task {
     Touch,
     /// Switches its state machine to this version.
     Switch(u16),
+    /// Does the same for a version that has a type of its own, and that commands have to name.
+    NamedSwitch(u16),
     /// Gives all its links this mode.
     SetMode(ReplicationMode),
     /// Proposes the seal of the generation with this number.
@@ -295,6 +297,10 @@ pub struct Opening {
     pub name: String,
     /// Kind of its state machine. Empty for the catalog.
     pub kind: String,
+    /// Version of that kind which is in force, if that has a type of its own. Otherwise zero.
+    pub named_version: u16,
+    /// The same at the founding of the log. Zero if it began from a backup.
+    pub first_version: u16,
     /// Its policy, with the protocol and the acknowledgement of its founding.
     pub policy: Policy,
     /// Voters that its config names.

@@ -47,6 +47,9 @@ pub struct Settings {
     pub listens: bool,
     /// Latest version of each of the `kinds`.
     pub versions: BTreeMap<String, u16>,
+    /// Version before that, for each kind whose former type the program still has. A copy of such a
+    /// kind gives a [hint](crate::LogState::hint) while it needs that type.
+    pub former_versions: BTreeMap<String, u16>,
     /// Release of the program, for the health. Default: none.
     pub release: Option<String>,
     /// Words of the front end for next steps. Default: plain words.
@@ -95,6 +98,7 @@ impl Settings {
             is_embedded: false,
             listens: true,
             versions: BTreeMap::new(),
+            former_versions: BTreeMap::new(),
             release: None,
             wording: None,
             archive: None,

@@ -212,7 +212,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         out: &mut Effects<L, S>,
     ) {
         if let Some(version) = self.state.machine.switch_in(command) {
-            return self.apply_switch(at, version, ticket, out);
+            return self.apply_switch(at, command, version, ticket, out);
         }
         let reply = self.state.apply(at, command, None, ticket.is_some());
         let at = at.position;

@@ -13,6 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::hashed::{self, VALUE_HEADER_BYTES, has_hash, without_hash};
+use super::named::split_version;
 use super::reasons::{why_unreadable, why_unwritable};
 use super::shape;
 use crate::codec::append;
@@ -141,6 +142,7 @@ impl Encoding {
     /// # Errors
     /// [`EncodingError`] if another type has written it, or if it is no value of this type.
     pub fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, EncodingError> {
+        let (_, bytes) = split_version(bytes);
         match hashed::split_value(bytes) {
             Some((hash, postcard)) => {
                 hashed::decode(hash, postcard).ok_or_else(EncodingError::other_type::<T>)
@@ -186,6 +188,12 @@ impl Encoding {
         switch_to(version)
     }
 
+    /// Returns the version of the type that has encoded a command, if the command names it.
+    /// Commands do so once their log has replaced one type of machine by another.
+    pub fn version_named_by(command: &[u8]) -> Option<u16> {
+        split_version(command).0
+    }
+
     /// Returns the version to which a log entry switches its machine, or `None` for any other entry.
     pub fn switch_in(entry: &[u8]) -> Option<u16> {
         switch_in(entry)
@@ -217,7 +225,8 @@ where
     append(value, bytes).map_err(|error| failed(why_unwritable(&error)))?;
     let written = &bytes[begin..];
     let read = shape::check(Encoding::Postcard, value, from_postcard(written)).map_err(failed)?;
-    if marked_cbor::<T>(written).is_some() || switch_in(written).is_some() || has_hash(written) {
+    let has_header = has_hash(written) || split_version(written).0.is_some();
+    if marked_cbor::<T>(written).is_some() || switch_in(written).is_some() || has_header {
         return Err(failed("its first bytes equal a marker of Quorate".into()));
     }
     Ok(read)
@@ -284,6 +293,7 @@ pub fn encode_command<C: Serialize + ?Sized>(command: &C) -> Bytes {
 /// It skips the hash of a stored command, so any type that fits the bytes reads them.
 /// [`Encoding::decode`] checks the hash.
 pub fn decode_command<C: DeserializeOwned>(command: &[u8]) -> Option<C> {
+    let (_, command) = split_version(command);
     marked_cbor(command).or_else(|| from_postcard(without_hash(command)).ok())
 }
 
@@ -296,6 +306,7 @@ pub fn switch_to(version: u16) -> Bytes {
 /// Returns the version to which `command` switches, if it does.
 #[inline]
 pub(super) fn switch_in(command: &[u8]) -> Option<u16> {
+    let (_, command) = split_version(command);
     let version = command.strip_prefix(SWITCH)?.try_into().ok()?;
     Some(u16::from_le_bytes(version))
 }

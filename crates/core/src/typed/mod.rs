@@ -2,9 +2,11 @@
 
 mod chunk_decoder;
 mod chunks;
+pub(crate) mod crossing;
 pub(crate) mod encoding;
 mod hash;
 pub(crate) mod hashed;
+pub(crate) mod named;
 mod reasons;
 pub(crate) mod record;
 mod serialized;
@@ -80,7 +82,7 @@ pub trait TypedStateMachine: Clone + Serialize + DeserializeOwned + Send + 'stat
     /// Reply to a command.
     type Reply: Clone + Debug + Serialize + DeserializeOwned + Send + 'static;
 
-    /// Latest version of the state and the commands that this program knows. Snapshots name theirs.
+    /// Version of the state and the commands. Raise it for each [change](#change-the-program).
     const VERSION: u16 = 1;
 
     /// Encoding in which this program writes commands and snapshots. It reads all.
@@ -130,7 +132,7 @@ pub trait TypedStateMachine: Clone + Serialize + DeserializeOwned + Send + 'stat
     fn upgrade(version: u16, state: &[u8]) -> Result<Self, MalformedSnapshot> {
         let former = encoding::marked_cbor(state).filter(|_| version < Self::VERSION);
         former.ok_or(MalformedSnapshot(
-            "another version of the program wrote it: implement `upgrade`",
+            "another version of the program wrote it: register that one with `after`, or implement `upgrade`",
         ))
     }
 
@@ -212,6 +214,9 @@ impl<T: TypedStateMachine> StateMachine for T {
     }
 
     fn apply(&mut self, at: ApplyContext, command: &[u8]) -> T::Reply {
+        let command = named::value_for(T::VERSION, command).unwrap_or_else(|_| {
+            panic!("the command belongs to another version: register that one with `after`")
+        });
         match decode_for::<T>(command) {
             Some(command) => TypedStateMachine::apply(self, at, command),
             None if hashed::has_hash(command) => {
@@ -222,6 +227,7 @@ impl<T: TypedStateMachine> StateMachine for T {
     }
 
     fn check_command(&self, command: &[u8]) -> Result<(), RequestError> {
+        let command = named::value_for(T::VERSION, command)?;
         let is_switch = encoding::switch_in(command).is_some();
         let decoded = decode_for::<T>(command).filter(|_| !is_switch);
         let version = T::version_of(&decoded.ok_or_else(|| RequestError::unreadable(command))?);
@@ -232,7 +238,9 @@ impl<T: TypedStateMachine> StateMachine for T {
     }
 
     fn adds_data(&self, command: &[u8]) -> bool {
-        decode_for::<T>(command).is_some_and(|command| T::command_adds_data(&command))
+        let command = named::value_for(T::VERSION, command).ok();
+        let command = command.and_then(decode_for::<T>);
+        command.is_some_and(|command| T::command_adds_data(&command))
     }
 
     /// Returns the default unless a switch is due, so that other machines add nothing to the log.

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use quorate_core::parts::with_version;
 use quorate_core::{Encoding, ReadLevel, StateMachine};
 use quorate_engine::Request as Call;
 use quorate_placement::{LogState, Peer, Task};
@@ -87,7 +89,11 @@ impl<S: StateMachine> AnyNode for Node<S> {
                 Task::Transfer(to) => drop(self.transfer(Some(to)).await),
                 Task::Promote => drop(self.promote(None, false).await),
                 Task::Touch => drop(self.touch().await),
-                Task::Switch(version) => switch(self, version).await,
+                Task::Switch(version) => switch(self, version, Encoding::switch_to(version)).await,
+                Task::NamedSwitch(version) => {
+                    let entry = with_version(version, &Encoding::switch_to(version));
+                    switch(self, version, entry).await;
+                }
                 Task::SetMode(mode) => {
                     let run = self.handle.run();
                     *lock(&run.mode) = self.set_replication_mode(None, mode).ok().map(|()| mode);
@@ -149,17 +155,17 @@ impl<S: StateMachine> AnyNode for Node<S> {
     }
 }
 
-/// Proposes the switch to `version`, if the machine is typed and has a former one in force.
+/// Proposes the `entry` that switches to `version`, if the machine is typed and has a former one in force.
 ///
 /// Unlike [`Node::switch_version`], it does not wait for a member that is down: the catalog has decided.
-async fn switch<S: StateMachine>(node: &Node<S>, version: u16) {
+async fn switch<S: StateMachine>(node: &Node<S>, version: u16, entry: Bytes) {
     let is_due = node.read(ReadLevel::Local, move |machine, _| {
         machine.version_in_use() < version
             && machine.switch_in(&Encoding::switch_to(version)).is_some()
     });
     if is_due.await == Ok(true) {
         // It has no reply. The keeper sees the version in the state.
-        let _ = node.propose_checked(Encoding::switch_to(version)).await;
+        let _ = node.propose_checked(entry).await;
     }
 }
 

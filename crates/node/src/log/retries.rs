@@ -380,6 +380,7 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
                 Err(failure) => failure,
             };
             self.maybe |= failure == RequestError::Unknown;
+            self.maybe &= failure != RequestError::SUPERSEDED;
             if failure == EXPIRED {
                 number.on_expired();
             }

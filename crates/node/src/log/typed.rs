@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use quorate_core::parts::insert_version;
 use quorate_core::{EncodingError, ReadLevel, RequestError, StateMachine, TypedStateMachine};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
@@ -14,16 +15,28 @@ use crate::{Applied, Node};
 
 /// Encodes a command with its hash. The member removes that if the log stores none yet.
 pub fn write_command<S: TypedStateMachine>(command: &S::Command) -> Result<Bytes, EncodingError> {
+    write_named_command::<S>(command, None)
+}
+
+/// Does the same, and lets the command name a version if one is given.
+pub fn write_named_command<S: TypedStateMachine>(
+    command: &S::Command,
+    version: Option<u16>,
+) -> Result<Bytes, EncodingError> {
     buffers::short_lived(&|bytes| {
         if S::IS_HASHED {
-            S::ENCODING.write_hashed(command, bytes)
+            S::ENCODING.write_hashed(command, bytes)?;
         } else {
-            S::ENCODING.write(command, bytes)
+            S::ENCODING.write(command, bytes)?;
         }
+        if let Some(version) = version {
+            insert_version(version, bytes);
+        }
+        Ok(())
     })
 }
 
-/// Does the same, and logs the cause if that fails.
+/// Does what [`write_command`] does, and logs the cause if that fails.
 pub fn encode<S: TypedStateMachine>(command: &S::Command) -> Result<Bytes, RequestError> {
     write_command::<S>(command).map_err(|error| {
         tracing::error!(%error, "command not proposed");

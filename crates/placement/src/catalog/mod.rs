@@ -270,6 +270,10 @@ pub struct Log {
     #[doc(hidden)]
     #[serde(skip)]
     pub generation: Option<Arc<Generation>>,
+    /// Named version of its machine that was in force at its present founding, or zero.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub first_version: u16,
     /// Policy of its first generation, once it has a later one.
     #[serde(skip)]
     pub(crate) founding_policy: Option<Policy>,

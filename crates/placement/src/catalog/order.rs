@@ -168,6 +168,10 @@ pub enum Order {
     Erase(LogId),
     /// A host has carried out the erasure with this number.
     Erased(LogId, u32, NodeId),
+    /// Does what [`Order::WantVersion`] does, for a version that has a type of its own.
+    WantNamedVersion(String, u16),
+    /// Puts such a version in force at once, if there is no log of its kind.
+    BeginWithVersion(String, u16),
 }
 
 impl Order {
@@ -191,7 +195,9 @@ impl Order {
             | Self::UseIndexes(..)
             | Self::DropUnarchived(_)
             | Self::Erase(_)
-            | Self::Erased(..) => 4,
+            | Self::Erased(..)
+            | Self::WantNamedVersion(..)
+            | Self::BeginWithVersion(..) => 4,
             _ => 1,
         }
     }
@@ -318,6 +324,8 @@ impl Catalog {
             Order::Reserve(names) => self.reserve(names)?,
             Order::Unreserve(name) => self.unreserve(&name)?,
             Order::WantVersion(kind, version) => self.want_version(kind, version)?,
+            Order::WantNamedVersion(kind, version) => self.want_named_version(&kind, version)?,
+            Order::BeginWithVersion(kind, version) => self.begin_with_version(&kind, version)?,
             Order::SwitchVersion(kind, version) => self.switch_version(&kind, version)?,
             Order::SetPolicy(id, policy) => self.set_policy(id, policy)?,
             Order::ReadCopies {
@@ -614,6 +622,8 @@ impl Catalog {
         } else if lost.is_some() && !log.is_in_memory() {
             return Err("a log on disk is founded once".into());
         }
+        let version = self.named_version_of(&log.kind);
+        self.log(copy.log)?.first_version = version;
         self.begin_anew(copy, founders)
     }
 

@@ -12,6 +12,7 @@ use quorate_core::{Generation, NodeId, Policy, Position};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::versions::NamedVersions;
 use super::{Catalog, Change, Drops, Erasures, HostEntry, Log, LogId, ReadCopies, Versions};
 
 /// Fields of the catalog. postcard writes nothing for `()`, which stands for an absent field.
@@ -50,6 +51,7 @@ struct FourthAdditions {
     /// Logs with their [`Log::begins_behind`].
     beginnings: Vec<(LogId, Position)>,
     erasures: Erasures,
+    named_versions: NamedVersions,
 }
 
 impl FourthAdditions {
@@ -61,6 +63,7 @@ impl FourthAdditions {
             drops: Arc::clone(&catalog.drops),
             beginnings: beginnings.collect(),
             erasures: catalog.erasures.clone(),
+            named_versions: NamedVersions::of(catalog),
         }
     }
 
@@ -73,6 +76,7 @@ impl FourthAdditions {
         catalog.erasures = self.erasures;
         catalog.is_fourth = true;
         catalog.reserved = self.reserved;
+        self.named_versions.add_to(catalog)?;
         Some(())
     }
 }

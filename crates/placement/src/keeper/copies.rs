@@ -423,6 +423,8 @@ fn opening_of(log: &Log, catalog: &Catalog) -> Opening {
     Opening {
         name: log.final_name().to_owned(),
         kind: log.kind.clone(),
+        named_version: catalog.named_version_of(&log.kind),
+        first_version: log.first_version,
         policy: log.opening_policy(),
         generation: log.generation_number(),
         voters: log.founders.clone(),

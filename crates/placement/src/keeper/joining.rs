@@ -96,6 +96,8 @@ impl Keeper {
         let opening = Opening {
             name: "catalog".to_owned(),
             kind: String::new(),
+            named_version: 0,
+            first_version: 0,
             policy: Policy::default(),
             voters,
             founds,

@@ -85,6 +85,7 @@ impl Kept {
             | Task::Transfer(_)
             | Task::Promote
             | Task::Switch(_)
+            | Task::NamedSwitch(_)
             | Task::ExpectVoters(_) => LINGER,
             Task::Touch => Duration::ZERO,
             Task::Open(_)

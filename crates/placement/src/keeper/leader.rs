@@ -104,7 +104,11 @@ impl Keeper {
         let can_tell = self.settings.versions.get(&log.kind) >= Some(&version)
             && (self.copies[&id].progress.applies || self.new_logs.contains(&id.log));
         if state.version < version && can_tell && !self.catalog.is_sealing(log) {
-            self.give(id, Task::Switch(version));
+            let task = match self.catalog.named_version_of(&log.kind) {
+                0 => Task::Switch(version),
+                named => Task::NamedSwitch(named),
+            };
+            self.give(id, task);
         }
     }
 

@@ -233,6 +233,13 @@ pub enum Cause {
         kind: String,
         version: u16,
     },
+    /// No copy needs this former version. The archive keeps moments for `archived_hours`, which
+    /// is zero without one.
+    FormerUnneeded {
+        kind: String,
+        version: u16,
+        archived_hours: u64,
+    },
     /// These hosts are refused, because their release is too old.
     OlderRelease(Hosts),
     SettingsDiffer(String),

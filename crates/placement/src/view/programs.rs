@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use quorate_core::{NodeId, ReadLevel};
 
 use super::{Cause, Hosts, KindHealth, View};
-use crate::report::Report;
+use crate::catalog::{CopyId, Log, LogId};
+use crate::report::{CopyReport, Report};
 
 impl Report {
     /// Returns `true` if its program has a kind of machine, but not this version of it.
@@ -69,9 +70,47 @@ impl View<'_> {
         })
     }
 
+    /// Names the former versions that this program has, and that no copy needs.
+    fn unneeded_versions(&self) -> impl Iterator<Item = Cause> {
+        let keep = self.settings.archive.map_or_default(|archive| archive.keep);
+        let formers = self.settings.former_versions.iter();
+        formers.filter_map(move |(kind, former)| {
+            let named = self.catalog.named_version_of(kind);
+            let mut logs = self.catalog.all_logs().filter(|(_, log)| log.kind == *kind);
+            let is_unneeded = named > *former
+                && self.hosts_without(kind, named).is_empty()
+                && logs.all(|(id, log)| self.keeps_nothing_before(named, id, log));
+            is_unneeded.then(|| Cause::FormerUnneeded {
+                kind: kind.clone(),
+                version: *former,
+                archived_hours: keep.as_secs().div_ceil(3600),
+            })
+        })
+    }
+
+    /// Returns `true` if no copy of a log keeps anything from before `version`. A copy that is not
+    /// live cannot tell.
+    fn keeps_nothing_before(&self, version: u16, id: LogId, log: &Log) -> bool {
+        let id = CopyId::new(id, log.birth);
+        let mut has_switched = false;
+        for (host, _) in self.catalog.members() {
+            if !self.catalog.is_on(log, host) {
+                continue;
+            }
+            let report = self.heard.report(host);
+            let has_hint = report.is_some_and(|report| report.details.hints.contains_key(&id));
+            if has_hint || !self.heard.is_live(host, id) {
+                return false;
+            }
+            let lead = self.heard.copy(host, id).and_then(CopyReport::lead);
+            has_switched |= lead.is_some_and(|lead| lead.version >= version);
+        }
+        has_switched
+    }
+
     /// Returns advice that leaves the cluster ok, because all of it is usual in a rolling update.
     pub(super) fn notes_on_programs(&self) -> Vec<Cause> {
-        let mut notes = Vec::new();
+        let mut notes = Vec::from_iter(self.unneeded_versions());
         for (kind, versions) in &self.catalog.versions {
             let version = versions.wanted;
             if version > versions.in_force

@@ -403,6 +403,13 @@ table! {
         by_hand: "update {hosts}";
     Self::SwitchDue { kind, version } => "switch_due", "all hosts have version {version} of {kind:?}",
         steps: [Step::Switch(kind.clone())];
+    Self::FormerUnneeded { kind, version, archived_hours: 0 } => "former_unneeded",
+        "no copy needs version {version} of {kind:?} any more, but backups from before the switch do",
+        by_hand: "leave that version out of the next release";
+    Self::FormerUnneeded { kind, version, archived_hours } => "former_unneeded",
+        "no copy needs version {version} of {kind:?} any more, but backups and archived moments from \
+         before the switch do. The archive keeps those until {archived_hours} h after the switch",
+        by_hand: "leave that version out of the next release, and keep this release for such restores";
     Self::OlderRelease(hosts) => "older_release",
         "Quorate is older than 0.1.5 on {hosts}, so the reports from there are refused",
         by_hand: "update {hosts} to 0.1.5 first, or stop all hosts and update them together";

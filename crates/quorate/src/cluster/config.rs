@@ -32,6 +32,10 @@ pub struct ClusterConfig {
     pub(crate) host: HostConfig,
     pub(super) settings: Settings,
     pub(super) kinds: Kinds,
+    /// Name of the kind that was added last.
+    pub(super) last_kind: String,
+    /// First mistake in the calls that name former versions.
+    pub(super) mistake: Option<String>,
     pub(super) accepted_builds: Vec<String>,
     pub(super) timing: Timing,
     /// Timing of the log of the catalog, if that is not the one of all others.
@@ -73,6 +77,8 @@ impl ClusterConfig {
             host,
             settings,
             kinds: Kinds::default(),
+            last_kind: String::new(),
+            mistake: None,
             accepted_builds: Vec::new(),
             timing: DEFAULT_TIMING,
             catalog_timing: None,
@@ -158,6 +164,8 @@ impl ClusterConfig {
     fn with_kind(mut self, name: String, kind: Kind) -> Self {
         self.settings.kinds.insert(name.clone());
         self.settings.versions.insert(name.clone(), kind.version);
+        self.settings.former_versions.remove(&name);
+        self.last_kind.clone_from(&name);
         self.kinds.0.insert(name, kind);
         self
     }
@@ -366,6 +374,7 @@ impl ClusterConfig {
     fn check(&self) -> Result<(), String> {
         let Settings { record, seeds, .. } = &self.settings;
         record.check()?;
+        self.mistake.clone().map_or(Ok(()), Err)?;
         #[cfg(feature = "archive")]
         self.archive
             .iter()

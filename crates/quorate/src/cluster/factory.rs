@@ -4,18 +4,21 @@ use std::any::type_name;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use quorate_core::{MalformedSnapshot, Position, StateMachine};
+use quorate_core::{ApplyContext, MalformedSnapshot, Position, StateMachine, Timestamp};
 use quorate_engine::KeptState;
 use quorate_node::embedded::folders::{Folder, Folders};
 use quorate_node::log::machines::Machines;
+use quorate_placement::{Catalog, Log};
 
 use super::builds::Builds;
-use super::machine::{AnyMachine, Boxed, Chunks, Erased};
+use super::former::Predecessor;
+use super::machine::{AnyMachine, Beginning, Boxed, Chunks, Erased};
 use super::other_type::name_type;
 use super::stops::{Guard, Work};
 use super::{DiskMachine, LogContext};
+use crate::remote::is_later_state;
 
 /// Functions that make the machines of one kind.
 #[derive(Clone)]
@@ -24,6 +27,7 @@ pub(super) enum Constructors {
         empty: Arc<dyn Fn(&LogContext) -> Boxed + Send + Sync>,
         restore: fn(Chunks<'_>) -> Result<Boxed, MalformedSnapshot>,
         may_be_slow: bool,
+        former: Option<Arc<Predecessor>>,
     },
     OnDisk {
         open: fn(&LogContext, &Path) -> io::Result<Boxed>,
@@ -44,6 +48,7 @@ impl Constructors {
     ) -> Self {
         Self::InMemory {
             may_be_slow,
+            former: None,
             empty: Arc::new(move |log| Box::new(Erased(empty(log)))),
             restore: |chunks| match S::restore(chunks) {
                 Ok(machine) => Ok(Box::new(Erased(machine))),
@@ -74,6 +79,28 @@ impl Constructors {
         }
     }
 
+    pub(super) fn former(&self) -> Option<&Predecessor> {
+        match self {
+            Self::InMemory { former, .. } => former.as_deref(),
+            Self::OnDisk { .. } => None,
+        }
+    }
+
+    /// Gives a machine in memory its former version.
+    pub(super) fn set_former(&mut self, predecessor: Predecessor) {
+        if let Self::InMemory { former, .. } = self {
+            *former = Some(Arc::new(predecessor));
+        }
+    }
+
+    /// Makes the empty state of a machine in memory.
+    fn empty_in_memory(&self, log: &LogContext) -> Option<Boxed> {
+        match self {
+            Self::InMemory { empty, .. } => Some(empty(log)),
+            Self::OnDisk { .. } => None,
+        }
+    }
+
     pub(super) const fn is_on_disk(&self) -> bool {
         matches!(self, Self::OnDisk { .. })
     }
@@ -101,6 +128,8 @@ impl Constructors {
             guard: Arc::default(),
             hosts_read_hashes: Arc::default(),
             accepts_other_results: false,
+            versions: None,
+            conversions: Arc::default(),
         }
     }
 }
@@ -116,6 +145,27 @@ pub(super) struct Factory {
     /// `true` once the catalog says that all hosts read values with a hash.
     pub(super) hosts_read_hashes: Arc<AtomicBool>,
     pub(super) accepts_other_results: bool,
+    /// `None` if no catalog is at hand.
+    versions: Option<NamedVersions>,
+    /// Number of times that one of its machines has changed its type.
+    pub(super) conversions: Arc<AtomicU64>,
+}
+
+/// Versions of one log that have types of their own. Zero stands for any earlier version.
+#[derive(Clone, Copy)]
+pub(super) struct NamedVersions {
+    /// Version in which it was founded.
+    pub(super) first: u16,
+    pub(super) in_force: u16,
+}
+
+impl NamedVersions {
+    pub(super) fn of(log: &Log, catalog: &Catalog) -> Self {
+        Self {
+            first: log.first_version,
+            in_force: catalog.named_version_of(&log.kind),
+        }
+    }
 }
 
 /// Logs why a machine on disk could not load a snapshot, and returns the error for the copy.
@@ -133,6 +183,53 @@ impl Factory {
         Self { guard, ..self }
     }
 
+    /// Lets its empty machines have the version in which the log was founded.
+    pub(super) fn with_versions(self, versions: NamedVersions) -> Self {
+        let versions = Some(versions);
+        Self { versions, ..self }
+    }
+
+    pub(super) fn former(&self) -> Option<&Predecessor> {
+        self.constructors.former()
+    }
+
+    /// Makes an empty machine of the former type.
+    pub(super) fn empty_former(&self) -> Option<Boxed> {
+        self.former()?.kind.constructors.empty_in_memory(&self.log)
+    }
+
+    /// Makes an empty machine of the present type, for a log that was founded in it.
+    pub(super) fn empty_latest(&self) -> Option<Boxed> {
+        self.constructors.empty_in_memory(&self.log)
+    }
+
+    /// Makes the machine in memory that the log had before its first entry.
+    fn first_machine(&self, latest: impl Fn() -> Boxed) -> AnyMachine {
+        let Some(NamedVersions { first, in_force }) = self.versions else {
+            let Some(former) = self.empty_former() else {
+                return self.wrap(latest(), None);
+            };
+            let mut machine = self.wrap(former, None);
+            machine.beginning = Beginning::Unknown;
+            return machine;
+        };
+        let is_former = self
+            .former()
+            .is_some_and(|former| first < former.replaced_in);
+        let former = is_former.then(|| self.empty_former()).flatten();
+        let mut machine = self.wrap(former.unwrap_or_else(latest), None);
+        let version = machine.inner.version_in_use();
+        if version < first {
+            // This type has `on_switch`, and so begins in its oldest version.
+            let (position, time) = (Position::ZERO, Timestamp::ZERO);
+            let at = ApplyContext { position, time };
+            machine.inner.apply_switch(at, first);
+        } else if first < in_force && in_force <= version {
+            machine.beginning = Beginning::Lost;
+        }
+        machine
+    }
+
     /// Returns the folders of its machines, if they have any.
     pub(super) fn folders(&self) -> Option<&Arc<Folders>> {
         self.can_keep().then_some(&self.folders)
@@ -145,6 +242,7 @@ impl Factory {
             factory: self.clone(),
             last_command: Position::ZERO,
             is_held_back: false,
+            beginning: Beginning::Known,
         }
     }
 
@@ -153,7 +251,15 @@ impl Factory {
     }
 
     fn load(&self, chunks: Chunks<'_>) -> Result<AnyMachine, MalformedSnapshot> {
-        match &self.constructors {
+        let mut chunks = chunks.peekable();
+        let constructors = match self.former() {
+            Some(former) if !is_later_state(chunks.peek(), former.kind.version) => {
+                &former.kind.constructors
+            }
+            _ => &self.constructors,
+        };
+        let chunks = &mut chunks;
+        match constructors {
             Constructors::InMemory { empty, restore, .. } => {
                 let mut inner = restore(chunks)?;
                 // So it gets what its factory gives a machine beside the state, such as the name of its log.
@@ -185,7 +291,7 @@ impl AnyMachine {
 impl Machines<AnyMachine> for Factory {
     fn empty(&self) -> io::Result<AnyMachine> {
         let mut machine = match &self.constructors {
-            Constructors::InMemory { empty, .. } => self.wrap(empty(&self.log), None),
+            Constructors::InMemory { empty, .. } => self.first_machine(|| empty(&self.log)),
             Constructors::OnDisk { open, .. } => {
                 let folder = self.folders.create()?;
                 self.wrap(open(&self.log, &folder.path)?, Some(folder))

@@ -8,8 +8,9 @@ use quorate_node::log::machines::Machines;
 
 use super::ClusterError;
 use super::factory::Constructors;
-use super::machine::{AnyMachine, AnyReply};
+use super::machine::{AnyMachine, AnyReply, Boxed, Erased};
 use crate::ClusterMachine;
+use crate::remote::former::Value;
 use crate::remote::machine::{Codec, decode_query, short_name};
 
 /// The log for which a factory makes a state machine.
@@ -28,6 +29,7 @@ impl LogContext {
 }
 
 /// One kind, without its type.
+#[derive(Clone)]
 pub(super) struct Kind {
     pub(super) machine: MachineType,
     /// Name of the type, by which clients in other processes check it.
@@ -36,6 +38,8 @@ pub(super) struct Kind {
     pub(super) switches_by_itself: bool,
     pub(super) codec: fn() -> Codec<AnyMachine>,
     pub(super) constructors: Constructors,
+    /// Makes a machine from the state of its former version.
+    pub(super) adopt: fn(Value) -> Result<Boxed, String>,
 }
 
 impl Kind {
@@ -54,8 +58,19 @@ impl Kind {
                     })
                 },
                 needs_its_chunks: S::NEEDS_ITS_CHUNKS,
+                version: S::LATEST_VERSION,
+                former: None,
             },
             constructors,
+            adopt: |state| Ok(Box::new(Erased(S::adopt(state)?))),
+        }
+    }
+
+    /// Returns its codec, with that of its former version.
+    pub(super) fn codecs(&self) -> Codec<AnyMachine> {
+        Codec {
+            former: self.former().map(|former| (former.kind.codec)().into()),
+            ..(self.codec)()
         }
     }
 
@@ -74,8 +89,8 @@ impl Kind {
 /// Type of state machine that a call has named.
 #[derive(Clone, Copy)]
 pub(super) struct MachineType {
-    id: TypeId,
-    name: &'static str,
+    pub(super) id: TypeId,
+    pub(super) name: &'static str,
 }
 
 impl MachineType {

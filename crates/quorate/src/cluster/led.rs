@@ -87,8 +87,9 @@ impl Cluster {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: fmt::Display,
     {
+        let this = self.clone();
         let task: Task = Arc::new(move |name, members, fence| {
-            let log = Client::of(members);
+            let log = this.client(members);
             let running = task(Led { name, log, fence });
             Box::pin(async { running.await.map_err(|error| error.to_string()) })
         });

@@ -37,7 +37,7 @@ impl Cluster {
     ) -> Result<Client<S>, ClusterError> {
         self.create_log(name, MachineType::of::<S>(), spec)
             .await
-            .map(Client::of)
+            .map(|members| self.client(members))
     }
 
     fn create_log<'a>(
@@ -68,6 +68,7 @@ impl Cluster {
                     Some((id, log)) if fits(&log) => id,
                     _ => {
                         self.check_read_copies(&spec).await?;
+                        self.skip_former_version(kind).await?;
                         let create = Order::create(name, kind, spec.clone());
                         let id = LogId::new(self.order(vec![create]).await?);
                         has_created = true;
@@ -115,7 +116,7 @@ impl Cluster {
     pub async fn log<S: ClusterMachine>(&self, name: &str) -> Result<Client<S>, ClusterError> {
         self.client_of(name, MachineType::of::<S>())
             .await
-            .map(Client::of)
+            .map(|members| self.client(members))
     }
 
     fn client_of<'a>(&'a self, name: &'a str, machine: MachineType) -> Pending<'a, Arc<Members>> {

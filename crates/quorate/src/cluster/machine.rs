@@ -1,7 +1,8 @@
 //! The one state machine that a cluster runs, which holds any other behind a trait object.
 //!
 //! So replica, protocols and event loop are compiled once, in this crate, and not for each machine
-//! of a program. It adds no byte to commands, sessions or snapshots.
+//! of a program. It adds no byte to commands, sessions or snapshots. If a kind has a
+//! [former version](super::former), the switch replaces the machine within.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use quorate_core::parts::StoresHashes;
+use quorate_core::parts::{StoresHashes, split_version};
 use quorate_core::{
     ApplyContext, Batch, EncodingError, MalformedSnapshot, Position, RequestError, Restorer,
     SnapshotSource, StateMachine, Timestamp,
@@ -23,6 +24,7 @@ use quorate_node::runtime::tasks::leave_worker;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
 use super::factory::Factory;
+use super::former::Predecessor;
 use super::stops::{FENCED, Guard, HELD_BACK, Work};
 use crate::remote::machine::encode_answer;
 
@@ -40,7 +42,24 @@ pub(super) struct AnyMachine {
     pub(super) last_command: Position,
     /// `true` once it has halted before a banned command.
     pub(super) is_held_back: bool,
+    pub(super) beginning: Beginning,
 }
+
+/// Certainty that a machine has the type with which its log began.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Beginning {
+    /// It has, or it comes from a snapshot.
+    Known,
+    /// It is empty, and has the former type until the first command tells.
+    Unknown,
+    /// It is empty, and the program lacks that type. It can only wait for a snapshot.
+    Lost,
+    /// It has met a command all the same.
+    Halted,
+}
+
+const LACKS_FORMER: &str = "this copy still has commands of a former version, which this program \
+                            lacks: register that version with `after` again";
 
 impl AnyMachine {
     /// Applies a command through the guard. Returns `None` if that leaves it out, or holds it back.
@@ -51,6 +70,9 @@ impl AnyMachine {
         command: &[u8],
         apply: impl FnOnce(&mut dyn DynMachine) -> T,
     ) -> Option<T> {
+        if self.beginning != Beginning::Known && !self.begin_with(at, command) {
+            return None;
+        }
         let guard = &self.factory.guard;
         if guard.leaves_out(at.position, command) {
             return None;
@@ -74,6 +96,63 @@ impl AnyMachine {
         }
     }
 
+    /// Prepares an empty machine for the first command. Returns `false` if it cannot apply that.
+    #[cold]
+    fn begin_with(&mut self, at: ApplyContext, command: &[u8]) -> bool {
+        if self.beginning != Beginning::Unknown {
+            self.beginning = Beginning::Halted;
+            return false;
+        }
+        self.beginning = Beginning::Known;
+        // No switch has preceded this command, so the log was founded in the version that it names.
+        let latest = self.running_former().map(|former| former.replaced_in);
+        if latest.is_some_and(|latest| split_version(command).0 == Some(latest))
+            && let Some(empty) = self.factory.empty_latest()
+        {
+            self.inner = empty;
+            self.advance(at.time);
+        }
+        true
+    }
+
+    /// Returns the former version of its kind, if the machine within still has that type.
+    fn running_former(&self) -> Option<&Predecessor> {
+        let former = self.factory.former();
+        former.filter(|former| former.is_type_of(&*self.inner))
+    }
+
+    /// Returns the machine that a switch at this entry would make. `None` if it has the latest type.
+    pub(super) fn converted(
+        &self,
+        position: Position,
+        time: Timestamp,
+    ) -> Option<Result<Boxed, String>> {
+        let former = self.running_former()?;
+        let convert = || former.convert(&*self.inner, ApplyContext { position, time });
+        Some(if self.factory.may_be_slow() {
+            leave_worker(convert)
+        } else {
+            convert()
+        })
+    }
+
+    /// Switches to a later version, which may have another type.
+    ///
+    /// # Panics
+    /// If the state cannot be converted. The log then stops as at a command that panics.
+    fn switch(&mut self, at: ApplyContext, version: u16) {
+        let former = self.factory.former();
+        if former.is_none_or(|former| version <= former.kind.version) {
+            return self.inner.apply_switch(at, version);
+        }
+        if let Some(converted) = self.converted(at.position, at.time) {
+            self.inner = converted.unwrap_or_else(|why| {
+                panic!("cannot convert the state to version {version}: {why}")
+            });
+            self.factory.conversions.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
     /// Makes a call that reads the whole state, and so may take long.
     fn slowly<T>(&self, call: impl FnOnce() -> T) -> T {
         let call = || self.factory.guard.run(Work::Save(self.last_command), call);
@@ -89,11 +168,7 @@ impl AnyMachine {
     /// # Panics
     /// If that is of another type.
     pub(super) fn downcast<S: 'static>(&self) -> &S {
-        let inner: &dyn Any = &*self.inner;
-        &inner
-            .downcast_ref::<Erased<S>>()
-            .expect("a log keeps its kind")
-            .0
+        Erased::within(&*self.inner)
     }
 }
 
@@ -101,6 +176,13 @@ impl AnyMachine {
 pub(super) struct Erased<S>(pub(super) S);
 
 impl<S: 'static> Erased<S> {
+    /// Borrows the machine within, which has to be of this type.
+    pub(super) fn within(machine: &dyn DynMachine) -> &S {
+        let machine: &dyn Any = machine;
+        let erased = machine.downcast_ref::<Self>();
+        &erased.expect("a log keeps its kind").0
+    }
+
     /// Returns the machine within, which has to be of this type.
     pub(super) fn unwrap(machine: Boxed) -> S {
         let machine: Box<dyn Any> = machine;
@@ -141,6 +223,7 @@ macro_rules! erase {
             fn stores_hashes(&self) -> StoresHashes;
             fn replay(&mut self, batches: Batches<'_>) -> Option<(ApplyContext, Batch)>;
             fn apply_switch(&mut self, at: ApplyContext, version: u16);
+            fn command_version(&self) -> u16;
             fn advance(&mut self, time: Timestamp);
             fn digest(&self) -> u64;
             fn snapshot(&self) -> Box<dyn SnapshotSource>;
@@ -210,6 +293,10 @@ macro_rules! erase {
                 self.0.apply_switch(at, version);
             }
 
+            fn command_version(&self) -> u16 {
+                self.0.command_version()
+            }
+
             fn advance(&mut self, time: Timestamp) {
                 self.0.advance(time);
             }
@@ -223,8 +310,10 @@ macro_rules! erase {
             }
 
             fn on_replace(&mut self, former: &mut dyn DynMachine) {
-                let former = (former as &mut dyn Any).downcast_mut::<Self>();
-                self.0.on_replace(&mut former.expect("a log keeps its kind").0);
+                // Only typed machines change their type, and they take nothing over.
+                if let Some(former) = (former as &mut dyn Any).downcast_mut::<Self>() {
+                    self.0.on_replace(&mut former.0);
+                }
             }
 
             fn has_disk_state(&mut self) -> bool {
@@ -256,7 +345,9 @@ macro_rules! erase {
 
             fn halted(&self) -> Option<&str> {
                 let fenced = || self.factory.guard.is_fenced().then_some(FENCED);
-                self.inner.halted().or(self.is_held_back.then_some(HELD_BACK)).or_else(fenced)
+                let lacks_former = || (self.beginning == Beginning::Halted).then_some(LACKS_FORMER);
+                let held_back = self.is_held_back.then_some(HELD_BACK);
+                self.inner.halted().or(held_back).or_else(fenced).or_else(lacks_former)
             }
 
             fn stores_hashes(&self) -> StoresHashes {
@@ -276,8 +367,17 @@ macro_rules! erase {
             }
 
             fn apply_switch(&mut self, at: ApplyContext, version: u16) {
-                let switch = || self.inner.apply_switch(at, version);
-                self.factory.guard.run(Work::Switch(at.position), switch);
+                let guard = Arc::clone(&self.factory.guard);
+                guard.run(Work::Switch(at.position), || self.switch(at, version));
+            }
+
+            fn command_version(&self) -> u16 {
+                let latest = self.running_former().map(|former| former.replaced_in);
+                latest.unwrap_or_else(|| self.inner.command_version())
+            }
+
+            fn read_former_reply(&self, stored: &[u8]) -> Option<AnyReply> {
+                self.factory.empty_former()?.read_stored_reply(stored)
             }
 
             fn advance(&mut self, time: Timestamp) {
@@ -372,7 +472,6 @@ erase! {
     fn snapshot_bytes(&self) -> Option<u64>;
     fn adds_data(&self, command: &[u8]) -> bool;
     fn switch_in(&self, command: &[u8]) -> Option<u16>;
-    fn command_version(&self) -> u16;
     fn version_in_use(&self) -> u16;
     fn wakeup(&self) -> Option<Timestamp>;
     fn digest_version(&self) -> Option<u16>;

@@ -19,6 +19,7 @@ mod drops;
 mod erase;
 mod error;
 mod factory;
+mod former;
 mod founding;
 #[cfg(feature = "metrics")]
 mod http;

@@ -16,7 +16,7 @@ use super::{Cluster, ClusterError, Pending};
 use crate::ClusterMachine;
 
 /// Longest wait for the turn that follows an order.
-const SHOWN_WITHIN: Duration = Duration::from_secs(5);
+pub(super) const SHOWN_WITHIN: Duration = Duration::from_secs(5);
 
 impl Cluster {
     /// Asks for this program's [latest version](ClusterMachine::LATEST_VERSION) of `S`. Once all
@@ -28,8 +28,9 @@ impl Cluster {
     /// names. Until the switch, the same call from an older program takes the request back.
     ///
     /// # Errors
-    /// [`ClusterError::Refused`] if a later version is in force, or while the upgrade of the
-    /// catalog waits for a silent host. Otherwise as [`Self::drain`].
+    /// [`ClusterError::Refused`] if a later version is in force, if a state on this host cannot be
+    /// [converted](crate::ClusterConfig::after), or while the upgrade of the catalog waits for a
+    /// silent host. Otherwise as [`Self::drain`].
     ///
     /// # Cancel safety
     /// A cancelled call may still be carried out. It is safe to repeat.
@@ -89,8 +90,11 @@ impl Cluster {
         Box::pin(async move {
             let kinds = self.0.front.kinds.names_of(machine)?;
             self.until_upgraded().await?;
-            let want = |kind: &&str| Order::WantVersion((*kind).to_owned(), version);
-            self.order(kinds.iter().map(want).collect()).await?;
+            let mut orders = Vec::new();
+            for kind in &kinds {
+                orders.push(self.order_for_version(kind, version).await?);
+            }
+            self.order(orders).await?;
             let until = self.deadline();
             for kind in kinds {
                 while self.catalog().version_of(kind) < version {

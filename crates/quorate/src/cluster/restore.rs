@@ -164,7 +164,7 @@ impl Cluster {
     ) -> Result<Client<S>, ClusterError> {
         self.restore_log(Restore::of::<S>(self, name, spec, path.into())?)
             .await
-            .map(Client::of)
+            .map(|members| self.client(members))
     }
 
     /// [Restores](Self::restore) a backup in place of the log that has this name now, if one has.
@@ -200,7 +200,7 @@ impl Cluster {
         self.try_to_archive(name).await;
         self.replace_log(Restore::of::<S>(self, name, spec, path.into())?)
             .await
-            .map(Client::of)
+            .map(|members| self.client(members))
     }
 
     pub(super) fn replace_log(&self, mut restore: Restore) -> Pending<'_, Arc<Members>> {

@@ -24,7 +24,8 @@ use quorate_placement::{
 use tokio::sync::{Semaphore, watch};
 
 use super::builds::AcceptedBuilds;
-use super::factory::{Constructors, Factory};
+use super::factory::{Constructors, Factory, NamedVersions};
+use super::former::Renewal;
 use super::kind::{Kind, Kinds};
 use super::leadership::Fence;
 use super::machine::AnyMachine;
@@ -44,6 +45,8 @@ pub(super) enum Receiver {
         has_writes: Arc<AtomicBool>,
         factory: Arc<Factory>,
         kind: String,
+        /// `None` unless its log began before the version that has replaced a former type.
+        renewal: Option<Arc<Renewal>>,
     },
 }
 
@@ -152,6 +155,7 @@ fn constructors_of(
     match kind {
         Some(kind) => kind
             .check(opening.policy)
+            .and_then(|()| kind.check_named_version(opening.named_version))
             .map(|()| kind.constructors.clone()),
         None if id == CopyId::CATALOG => Ok(Constructors::in_memory(|_| Catalog::default(), false)),
         None => Err(format!("the program knows no machine {:?}", opening.kind)),
@@ -213,12 +217,16 @@ impl Program for Typed {
             let constructors = constructors_of(kind, id, &opening).map_err(JournalError::Config)?;
             let guard = guard.map_err(JournalError::Config)?;
             let root = folders::of_copy(&host.dir(), &Self::name(id));
-            let mut factory = constructors.factory(opening.name.clone(), root, &accepted.names);
+            let versions = NamedVersions {
+                first: opening.first_version,
+                in_force: opening.named_version,
+            };
+            let mut factory = constructors.factory(opening.name.clone(), root.clone(), &accepted.names);
             factory.accepts_other_results = kind.is_some_and(|kind| {
                 accepted.has(&opening.kind, kind.version, constructors.build())
             });
             factory.hosts_read_hashes = hosts_read_hashes;
-            let factory = Arc::new(factory.guarded_by(guard));
+            let factory = Arc::new(factory.guarded_by(guard).with_versions(versions));
             if let Some(folders) = factory.folders() {
                 host.keep_space_of(Arc::downgrade(folders));
             }
@@ -246,9 +254,10 @@ impl Program for Typed {
             }
             let receiver = match kind {
                 Some(kind) => Receiver::Clients {
-                    calls: Arc::new(Calls::new(node.clone(), (kind.codec)(), &threads)),
+                    calls: Arc::new(Calls::new(node.clone(), kind.codecs(), &threads)),
                     fence: Arc::new(Fence::new(node.clone())),
                     has_writes: Arc::default(),
+                    renewal: Renewal::of(&node, root, &factory, versions),
                     factory,
                     kind: opening.kind,
                 },
@@ -270,10 +279,19 @@ impl Program for Typed {
         if let Some(archiver) = &self.archiver {
             state.copy.archive = Some(archiver.status(id).into());
         }
-        let Receiver::Clients { factory, kind, .. } = copy else {
+        let Receiver::Clients {
+            factory,
+            kind,
+            renewal,
+            ..
+        } = copy
+        else {
             state.copy.certificate_valid_for = self.certificate_valid_for;
             return;
         };
+        if let Some(renewal) = renewal {
+            state.hint = renewal.is_due(self, id, kind, state.version).then_some(1);
+        }
         #[cfg(feature = "simulation")]
         quorate_node::runtime::simulated::check_copy(&factory.log.name, &state.copy);
         // This begins the measurement of a command that may hang.

@@ -378,9 +378,10 @@ impl Front {
             // Boxed, so that the future of a command stays small.
             return Box::pin(self.call_of_host(request)).await;
         };
-        let Request { call, body, .. } = request;
+        let Request { call, mut body, .. } = request;
         let mut call = self.with_read_level(target, call);
         let is_in_force = self.require_version(target, &mut call);
+        let is_in_force = self.name_version(target, call, &mut body) || is_in_force;
         let Some(copy) = self.copy_for(target, call) else {
             return match self.view.borrow().why_halted(target) {
                 Some(why) if call == Call::WhyHalted => Ok((0, why.to_owned().into())),

@@ -99,12 +99,16 @@ impl<S: StateMachine> Calls<S> {
         }
     }
 
+    pub(crate) const fn node(&self) -> &Node<S> {
+        &self.node
+    }
+
     pub(crate) async fn call(&self, call: Call, body: Bytes) -> Answer {
         let Call::Apply { place, version } = call else {
             // Boxed, so that the future of a command stays small.
             return Box::pin(self.other_call(call, body)).await;
         };
-        let command = (self.codec.command)(body)?;
+        let command = self.codec.accept(version, body)?;
         let applied = self
             .node
             .propose_of(WriteKind::at(place), version, command)
@@ -161,7 +165,7 @@ impl<S: StateMachine> Calls<S> {
     }
 
     async fn read(&self, options: ReadOptions, bytes: Bytes) -> Answer {
-        let query = (self.codec.query)(&bytes).ok_or_else(|| RequestError::unreadable(&bytes))?;
+        let query = self.codec.decode_query(&bytes)?;
         self.queries.answer(&self.node, options, query, bytes).await
     }
 

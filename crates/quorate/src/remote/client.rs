@@ -5,22 +5,25 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_core::parts::has_hash;
-use quorate_core::{
-    ClusterId, Encoding, MalformedSnapshot, Position, ReadOptions, StateMachine, TypedStateMachine,
-};
 #[cfg(doc)]
-use quorate_core::{ReadLevel, RequestError};
+use quorate_core::ReadLevel;
+use quorate_core::parts::{has_hash, with_version};
+use quorate_core::{
+    ApplyContext, ClusterId, Encoding, MalformedSnapshot, Position, ReadOptions, RequestError,
+    StateMachine, Timestamp, TypedStateMachine, decode_command,
+};
 use quorate_engine::HistoryId;
-use quorate_node::log::typed::write_command;
+use quorate_node::log::typed::write_named_command;
 use quorate_node::{Applied, SessionConfig};
 use quorate_transport::Caller;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::feed::{Feed, FeedCursor};
+use super::former::{Former, adopt};
 use super::machine::encode_value;
-use super::{ClientError, ClusterMachine, Members, Watch};
+use super::versions::{Encoded, Form, Outcome};
+use super::{ClientError, ClusterMachine, Members, Queryable, Watch};
 
 /// Addresses, timeouts and encryption of a [`Client`].
 #[derive(Clone, Debug)]
@@ -89,7 +92,8 @@ impl ClientConfig {
 /// # }
 /// ```
 pub struct Client<S> {
-    members: Arc<Members>,
+    pub(super) members: Arc<Members>,
+    pub(super) former: Option<Arc<Former>>,
     machine: PhantomData<fn() -> S>,
 }
 
@@ -100,10 +104,35 @@ impl<S: StateMachine> Client<S> {
     }
 
     pub(crate) const fn of(members: Arc<Members>) -> Self {
+        Self::with_former(members, None)
+    }
+
+    pub(crate) const fn with_former(members: Arc<Members>, former: Option<Arc<Former>>) -> Self {
         Self {
             members,
+            former,
             machine: PhantomData,
         }
+    }
+
+    /// Lets this client also call a log that still runs the former version `F`, as
+    /// [`ClusterConfig::after`](crate::ClusterConfig::after) describes. The clients that a
+    /// [`Cluster`](crate::Cluster) returns do so already.
+    ///
+    /// # Panics
+    /// Unless `F` has a lower `VERSION` than `S`.
+    #[must_use]
+    #[track_caller]
+    pub fn after<F: Queryable>(mut self) -> Self
+    where
+        S: Queryable,
+    {
+        assert!(
+            F::VERSION < S::VERSION,
+            "raise the `VERSION` of the new machine above that of the former one"
+        );
+        self.former = Some(Arc::new(Former::of::<F>()));
+        self
     }
 
     /// Returns the history to which this client belongs. `None` until a member has named one.
@@ -115,8 +144,8 @@ impl<S: StateMachine> Client<S> {
     ///
     /// # Errors
     /// [`RequestError::Unknown`] if the deadline passed, or the session expired, while the outcome
-    /// was unknown. After [`ClientError::Answer`], the command was applied. After any other error it
-    /// never will be.
+    /// was unknown. After [`ClientError::Answer`] or [`ClientError::FormerAnswer`], the command was
+    /// applied. After any other error it never will be.
     ///
     /// # Cancel safety
     /// Not safe to cancel: the command may still be applied, at most once, and its reply is lost.
@@ -127,9 +156,20 @@ impl<S: StateMachine> Client<S> {
     where
         S: TypedStateMachine,
     {
-        let bytes = write_command::<S>(command)?;
-        let applied = self.members.apply(S::version_of(command), bytes).await;
-        decode(&applied.map_err(ClientError::naming::<S::Command>)?)
+        let versions = &self.members.versions;
+        let former = self.former.as_ref();
+        loop {
+            let (form, Encoded { bytes, needs }) = versions.encode(
+                S::VERSION,
+                former.map(|former| (former.version, former.commands)),
+                &|name| encode_command::<S>(command, name),
+                &|former, name| (former.encode)(command, name),
+            )?;
+            let outcome = self.members.apply(needs, bytes).await;
+            if !versions.should_repeat(&form, &outcome) {
+                return form.decode(outcome, decode_reply::<S>);
+            }
+        }
     }
 
     /// Does the same for a machine with its own encoding, which gets these bytes.
@@ -174,8 +214,7 @@ impl<S: StateMachine> Client<S> {
     where
         S: ClusterMachine,
     {
-        let query = encode_value::<S, _>(query)?;
-        decode_answer::<S>(self.members.query(query).await)
+        self.ask(None, query).await
     }
 
     /// Answers a query with the consistency that `options` ask for, a [`ReadLevel`] or a
@@ -194,8 +233,44 @@ impl<S: StateMachine> Client<S> {
     where
         S: ClusterMachine,
     {
-        let query = encode_value::<S, _>(query)?;
-        decode_answer::<S>(self.members.read(options.into(), query).await)
+        self.ask(Some(options.into()), query).await
+    }
+
+    /// Answers a query with these options, or else at the read level of the log's policy.
+    async fn ask(
+        &self,
+        options: Option<ReadOptions>,
+        query: &S::Query,
+    ) -> Result<Applied<S::Answer>, ClientError>
+    where
+        S: ClusterMachine,
+    {
+        loop {
+            let (form, bytes) = self.prepare(query)?;
+            let asked = match options {
+                Some(options) => self.members.read(options, bytes),
+                None => self.members.query(bytes),
+            };
+            let outcome = asked.await;
+            if !self.members.versions.should_repeat(&form, &outcome) {
+                return form.decode(outcome, decode_answer::<S>);
+            }
+        }
+    }
+
+    /// Encodes a query for the type that the log was last known to have.
+    fn prepare(&self, query: &S::Query) -> Result<(Form, Bytes), ClientError>
+    where
+        S: ClusterMachine,
+    {
+        let former = self.former.as_ref();
+        let (form, encoded) = self.members.versions.encode(
+            S::LATEST_VERSION,
+            former.map(|former| (former.version, former.queries)),
+            &|name| encode_query::<S>(query, name),
+            &|former, name| (former.encode)(query, name),
+        )?;
+        Ok((form, encoded.bytes))
     }
 
     /// Returns the answer to a query as [`Self::query`] does, and again whenever it has changed.
@@ -203,8 +278,19 @@ impl<S: StateMachine> Client<S> {
     where
         S: ClusterMachine,
     {
-        let query = encode_value::<S, _>(query).map_err(ClientError::from);
-        Watch::new(Arc::clone(&self.members), query, decode_answer::<S>)
+        // A query has no `Clone`, so the watch keeps its bytes for the time after a switch.
+        let kept = encode_query::<S>(query, None).map(|encoded| encoded.bytes);
+        let this = self.clone();
+        let prepare = move || {
+            let query = decode_command(&kept.clone()?).ok_or(RequestError::UNDECODABLE)?;
+            this.prepare(&query)
+        };
+        Watch::new(
+            Arc::clone(&self.members),
+            self.prepare(query),
+            Box::new(prepare),
+            |form, outcome| form.decode(outcome, decode_answer::<S>),
+        )
     }
 
     /// Returns a copy of the whole state.
@@ -225,6 +311,15 @@ impl<S: StateMachine> Client<S> {
         if is_later_state(reply.first(), S::VERSION) {
             return Err(ClientError::Answer(position));
         }
+        if let Some(former) = &self.former
+            && !is_later_state(reply.first(), former.version)
+        {
+            let time = Timestamp::ZERO;
+            let state = (former.state)(reply, ApplyContext { position, time });
+            let reply = adopt(former.convert(state.ok_or(ClientError::Answer(position))?));
+            let reply = reply.map_err(|why| ClientError::FormerAnswer { position, why })?;
+            return Ok(Applied { position, reply });
+        }
         let reply = S::restore(&mut reply.into_iter()).map_err(|why| {
             if why == MalformedSnapshot::OTHER_TYPE {
                 ClientError::other_type::<S>()
@@ -242,7 +337,7 @@ impl<S: StateMachine> Client<S> {
 
     /// Continues the feed that has returned `cursor`. It fails if that was of another log or history.
     pub fn resume_feed(&self, cursor: FeedCursor) -> Feed<S> {
-        Feed::of_client(Arc::clone(&self.members), cursor)
+        Feed::of_client(self.clone(), cursor)
     }
 
     /// Closes the session, so that the members can drop its replies before it expires. A further
@@ -259,6 +354,35 @@ impl<S: StateMachine> Client<S> {
     }
 }
 
+/// Encodes a command, under a version if one is given.
+pub(super) fn encode_command<S: TypedStateMachine>(
+    command: &S::Command,
+    name: Option<u16>,
+) -> Result<Encoded, ClientError> {
+    let bytes = write_named_command::<S>(command, name)?;
+    let needs = S::version_of(command);
+    Ok(Encoded { bytes, needs })
+}
+
+/// Does the same for a query.
+pub(super) fn encode_query<S: ClusterMachine>(
+    query: &S::Query,
+    name: Option<u16>,
+) -> Result<Encoded, ClientError> {
+    let mut bytes = encode_value::<S, _>(query)?;
+    if let Some(version) = name {
+        bytes = with_version(version, &bytes);
+    }
+    Ok(Encoded { bytes, needs: 0 })
+}
+
+/// Decodes the outcome of a command.
+pub(super) fn decode_reply<S: TypedStateMachine>(
+    outcome: Outcome<Bytes>,
+) -> Outcome<<S as TypedStateMachine>::Reply> {
+    decode(&outcome.map_err(ClientError::naming::<S::Command>)?)
+}
+
 /// Decodes the reply to a command. Its one error tells callers that the command was applied.
 fn decode<T: Serialize + DeserializeOwned>(
     answer: &Applied<Bytes>,
@@ -272,7 +396,7 @@ fn decode<T: Serialize + DeserializeOwned>(
 }
 
 /// Decodes the outcome of a query.
-fn decode_answer<S: ClusterMachine>(
+pub(super) fn decode_answer<S: ClusterMachine>(
     outcome: Result<Applied<Bytes>, ClientError>,
 ) -> Result<Applied<S::Answer>, ClientError> {
     let Applied { position, reply } = outcome.map_err(ClientError::naming::<S::Query>)?;
@@ -294,6 +418,7 @@ impl<S> Clone for Client<S> {
     fn clone(&self) -> Self {
         Self {
             members: Arc::clone(&self.members),
+            former: self.former.clone(),
             machine: PhantomData,
         }
     }

@@ -52,6 +52,22 @@ pub enum ClientError {
         /// Name of the type in this program.
         name: &'static str,
     },
+    /// The log still runs the former version, which has no such command or query, for this reason.
+    /// The request had no effect.
+    #[error("the log still runs the former version, and {0}. Switch it to the new version first")]
+    NeedsSwitch(String),
+    /// The former version has carried the request out, but its answer does not fit the new type.
+    #[error(
+        "the former version has carried the request out at log index {position}, but {why}. Give \
+         new fields a default, or switch the log to the new version"
+    )]
+    #[non_exhaustive]
+    FormerAnswer {
+        /// Log index of the command, or of the state that was read.
+        position: Position,
+        /// Sentence with both types and the cause.
+        why: String,
+    },
     /// The cluster has no log with this name.
     #[error("the cluster has no log {0:?}: create it first")]
     NotFound(String),
@@ -99,6 +115,7 @@ impl ClientError {
             Self::Encoding(_) | Self::Answer(_) | Self::OtherType { .. } => ErrorKind::Encoding,
             Self::NotFound(_) | Self::Gone | Self::OtherHistory { .. } => ErrorKind::NotFound,
             Self::Halted(_) => ErrorKind::Stopped,
+            Self::NeedsSwitch(_) | Self::FormerAnswer { .. } => ErrorKind::Version,
             Self::OtherMachine { .. } => ErrorKind::Refused,
         }
     }
@@ -106,7 +123,10 @@ impl ClientError {
     /// Returns `true` if the command was applied, or may still be. Sending it again could then count
     /// twice.
     pub const fn may_have_applied(&self) -> bool {
-        matches!(self, Self::Request(RequestError::Unknown) | Self::Answer(_))
+        matches!(
+            self,
+            Self::Request(RequestError::Unknown) | Self::Answer(_) | Self::FormerAnswer { .. }
+        )
     }
 
     /// Returns [`ErrorKind::is_retryable`] for its kind. The client has already tried until its

@@ -9,9 +9,8 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures_core::Stream;
-use quorate_core::{
-    Encoding, Position, ReadLevel, RequestError, StateMachine, Timestamp, TypedStateMachine,
-};
+use quorate_core::parts::{cross, split_version};
+use quorate_core::{Position, ReadLevel, RequestError, StateMachine, Timestamp, TypedStateMachine};
 use quorate_engine::HistoryId;
 use quorate_node::runtime::background::{Background, steady_runtime};
 use quorate_node::{Applied, Node};
@@ -20,7 +19,8 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 
 use crate::Client;
-use crate::remote::{ClientError, Members};
+use crate::remote::ClientError;
+use crate::remote::former::decode_logged;
 
 /// Applied commands from a log index on: in order, and each once.
 ///
@@ -96,14 +96,14 @@ impl FeedCursor {
 
 enum Source<S: StateMachine> {
     Member(Node<S>),
-    Client(Arc<Members>),
+    Client(Client<S>),
 }
 
 impl<S: StateMachine> Source<S> {
     fn history(&self) -> Option<HistoryId> {
         match self {
             Self::Member(node) => node.history().id,
-            Self::Client(members) => members.history(),
+            Self::Client(client) => client.history(),
         }
     }
 
@@ -147,12 +147,14 @@ impl<S: StateMachine> Source<S> {
     ) -> impl Future<Output = Result<Option<Page>, FeedError>> + use<S> {
         let source = match self {
             Self::Member(node) => Self::Member(node.clone()),
-            Self::Client(members) => Self::Client(Arc::clone(members)),
+            Self::Client(client) => Self::Client(client.clone()),
         };
         async move {
             let page = async {
                 Ok(match &source {
-                    Self::Client(members) => Arc::clone(members).next_page(from, is_idle).await?,
+                    Self::Client(client) => {
+                        Arc::clone(&client.members).next_page(from, is_idle).await?
+                    }
                     Self::Member(node) => node.applied_commands(from).await?.as_ref().map(Page::of),
                 })
             };
@@ -307,8 +309,8 @@ impl<S: StateMachine> Feed<S> {
         }
     }
 
-    pub(crate) fn of_client(members: Arc<Members>, cursor: FeedCursor) -> Self {
-        Self::new(Source::Client(members), cursor)
+    pub(crate) fn of_client(client: Client<S>, cursor: FeedCursor) -> Self {
+        Self::new(Source::Client(client), cursor)
     }
 
     /// Returns the place from which a new feed would continue this one.
@@ -326,8 +328,8 @@ impl<S: StateMachine> Feed<S> {
         first.map_or(self.page.next, |(position, _)| *position)
     }
 
-    /// Waits for the next command, and returns it as it is stored. [`Encoding::decode`] reads that
-    /// of a typed machine.
+    /// Waits for the next command, and returns it as it is stored.
+    /// [`Encoding::decode`](crate::Encoding::decode) reads that of a typed machine.
     ///
     /// # Errors
     /// [`FeedError`].
@@ -382,7 +384,7 @@ impl<S: StateMachine> Feed<S> {
     /// not tell it.
     async fn time_before(&self, next: Position) -> Timestamp {
         let page = match &self.source {
-            Source::Client(members) => members.page_at_once(next).await,
+            Source::Client(client) => client.members.page_at_once(next).await,
             Source::Member(node) => node
                 .ask_for_page(next)
                 .await
@@ -404,17 +406,29 @@ impl<S: TypedStateMachine> Feed<S> {
     /// # Cancel safety
     /// Safe to cancel: no command is lost, and the next call continues the same request.
     pub async fn next(&mut self) -> Result<FeedEntry<S::Command>, FeedError> {
-        self.next_bytes().await.and_then(Self::decode)
+        self.next_bytes().await.and_then(|entry| self.decode(entry))
     }
 
     fn decode(
+        &self,
         FeedEntry {
             position,
             command,
             time,
         }: FeedEntry<Bytes>,
     ) -> Result<FeedEntry<S::Command>, FeedError> {
-        let command = Encoding::decode(&command).map_err(|error| {
+        let former = match &self.source {
+            Source::Client(client) => client.former.as_deref(),
+            Source::Member(_) => None,
+        };
+        // Since the switch, commands name their version, unless both types read the same bytes.
+        let is_own = split_version(&command).0 == Some(S::VERSION);
+        let former = former.filter(|_| !is_own);
+        let command = match former.and_then(|former| (former.logged)(&command)) {
+            Some(command) => cross(&*command),
+            None => decode_logged::<S>(&command),
+        };
+        let command = command.map_err(|error| {
             tracing::error!(%position, %error, "cannot read a command of a feed");
             FeedError::Undecodable(position)
         })?;
@@ -437,7 +451,7 @@ impl<S: TypedStateMachine> Feed<S> {
         let options = ReadLevel::Local.after(Position(self.position().get() - 1));
         let copy = self.source.checked(self.history, async {
             Ok(match &self.source {
-                Source::Client(members) => Client::of(Arc::clone(members)).state(options).await?,
+                Source::Client(client) => client.state(options).await?,
                 Source::Member(node) => {
                     let copy = node.read(options, |state, stamp| Applied {
                         position: stamp.applied,
@@ -470,7 +484,7 @@ impl<S: TypedStateMachine> Stream for Feed<S> {
             Err(FeedError::Client(error)) => !error.is_retryable(),
             Err(_) => true,
         };
-        Poll::Ready(Some(entry.and_then(Self::decode)))
+        Poll::Ready(Some(entry.and_then(|entry| self.decode(entry))))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::any::type_name;
 
 use bytes::Bytes;
+use quorate_core::parts::Crossable;
 use quorate_core::{Encoding, EncodingError, RequestError, StateMachine, TypedStateMachine};
 use quorate_node::log::retries::NO_ANSWER;
 use quorate_node::runtime::buffers;
@@ -96,6 +97,12 @@ pub trait ClusterMachine: StateMachine {
     fn accept_command(command: Bytes) -> Result<Bytes, RequestError> {
         Ok(command)
     }
+
+    /// Makes a machine from the state of a former version. Only a typed machine can.
+    #[doc(hidden)]
+    fn adopt(_state: Box<dyn Crossable>) -> Result<Self, String> {
+        Err("the machine has an encoding of its own".into())
+    }
 }
 
 impl<S: Queryable> ClusterMachine for S {
@@ -107,6 +114,10 @@ impl<S: Queryable> ClusterMachine for S {
 
     fn answer_query(&self, query: S::Query) -> S::Answer {
         self.query(query)
+    }
+
+    fn adopt(state: Box<dyn Crossable>) -> Result<Self, String> {
+        super::former::adopt(state)
     }
 
     fn view_for(&self, query: &S::Query) -> Option<QueryView<S::Query, S::Answer>> {
@@ -143,6 +154,10 @@ pub(crate) struct Codec<M: StateMachine> {
     pub(crate) reply: fn(&M::Reply) -> Result<Bytes, RequestError>,
     pub(crate) query: fn(&[u8]) -> Option<Query<M>>,
     pub(crate) needs_its_chunks: bool,
+    /// Latest version of the machine.
+    pub(crate) version: u16,
+    /// Codec of the type that the machine has until it is switched to that version.
+    pub(crate) former: Option<Box<Self>>,
 }
 
 impl<S: ClusterMachine> Codec<S> {
@@ -152,6 +167,8 @@ impl<S: ClusterMachine> Codec<S> {
             reply: encode_answer::<S, _>,
             query: |query| decode_query::<S, S>(query, |machine| (machine, S::MAY_BE_SLOW)),
             needs_its_chunks: S::NEEDS_ITS_CHUNKS,
+            version: S::LATEST_VERSION,
+            former: None,
         }
     }
 }

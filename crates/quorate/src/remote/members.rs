@@ -24,6 +24,7 @@ use super::member::Member;
 use super::messages::{Answer, Call, WITH_HASHES, WITH_TIMES, read_page};
 use super::route::Route;
 use super::shared_query::SharedQueries;
+use super::versions::KnownVersions;
 use super::waits::Waits;
 use super::{ClientConfig, ClientError};
 use crate::remote::feed::Page;
@@ -36,6 +37,7 @@ pub(crate) struct Members {
     history: Arc<OnceLock<HistoryId>>,
     pub(super) waits: Waits,
     pub(super) watched: SharedQueries,
+    pub(crate) versions: KnownVersions,
     /// Table from which all who ask a cluster for this log get it.
     pub(super) shared_by: Option<Weak<Logs>>,
 }
@@ -51,6 +53,7 @@ impl Members {
             history,
             waits: Waits::default(),
             watched: SharedQueries::default(),
+            versions: KnownVersions::default(),
             shared_by: None,
         }
     }
@@ -77,6 +80,11 @@ impl Members {
             [Member::Of(route, _), ..] => Some(route),
             _ => None,
         }
+    }
+
+    /// Returns the number of the log, if that is in a cluster.
+    pub(crate) fn log(&self) -> Option<u32> {
+        self.route().map(|route| route.target.log)
     }
 
     pub(super) fn apply(&self, version: u16, command: Bytes) -> Pending<'_, Applied<Bytes>> {

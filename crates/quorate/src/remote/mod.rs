@@ -4,8 +4,8 @@
 //! 2. `connection` sends it as one of the `messages`, on a [channel](quorate_transport::channel).
 //! 3. `port` checks the `limits`, and `calls` passes it to the member's [`Node`](crate::Node).
 //!
-//! In a cluster, `hosts` finds a log, `route` follows it, and each request names it. Only `client`
-//! and `machine` are compiled for each state machine.
+//! In a cluster, `hosts` finds a log, `route` follows it, and each request names it. Only `client`,
+//! `former` and `machine` are compiled for each state machine.
 
 pub(crate) mod calls;
 mod client;
@@ -15,6 +15,7 @@ pub(crate) mod download;
 mod error;
 pub(crate) mod export;
 pub(crate) mod feed;
+pub(crate) mod former;
 pub(crate) mod hosts;
 mod limits;
 pub(crate) mod logs;
@@ -27,6 +28,7 @@ pub(crate) mod port;
 mod queries;
 mod route;
 mod shared_query;
+mod versions;
 pub(crate) mod view_threads;
 mod waits;
 mod watch;

@@ -18,13 +18,18 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::ClientError;
 use super::members::Members;
 use super::shared_query::{Level, QUERY_GAP, Seen, SharedQuery};
+use super::versions::{Form, Outcome};
+
+/// Query in the form in which it is sent.
+type Prepared = Result<(Form, Bytes), ClientError>;
 
 /// Answers to one query: the present one, and then each that differs from the last.
 ///
 /// An expiry is a change like a command. Answers come in the order of the log. A watch leaves out
 /// those that pass while it is not asked, or within some 20 ms; a [`Feed`](crate::Feed) misses
 /// nothing. The query runs again after the log has changed, so keep it short. Watches with equal
-/// queries share these runs, if their clients share a session.
+/// queries share these runs, if their clients share a session. A switch to a new version may
+/// repeat the present answer.
 ///
 /// As a [`Stream`], it ends after an error that is not [retryable](ClientError::is_retryable).
 ///
@@ -43,13 +48,15 @@ pub struct Watch<A> {
     decode: Decode<A>,
 }
 
-/// Function that decodes the outcome of a query.
-type Decode<A> = fn(Result<Applied<Bytes>, ClientError>) -> Result<Applied<A>, ClientError>;
+/// Function that decodes the outcome of a query of this form.
+type Decode<A> = fn(&Form, Outcome<Bytes>) -> Outcome<A>;
 
 /// The part of a watch that does not depend on the state machine.
 struct Answers {
     members: Arc<Members>,
-    query: Result<Arc<SharedQuery>, ClientError>,
+    query: Result<(Form, Arc<SharedQuery>), ClientError>,
+    /// Encodes the query again, once the log has another type of machine.
+    prepare: Box<dyn Fn() -> Prepared + Send + Sync>,
     last: Option<Seen>,
     /// Runs from the first poll until the caller takes an answer, or until a final error.
     task: Background<ClientError>,
@@ -67,12 +74,14 @@ struct Offer {
 impl<A> Watch<A> {
     pub(super) fn new(
         members: Arc<Members>,
-        query: Result<Bytes, ClientError>,
+        query: Prepared,
+        prepare: Box<dyn Fn() -> Prepared + Send + Sync>,
         decode: Decode<A>,
     ) -> Self {
         Self {
             answers: Answers {
-                query: query.map(|bytes| members.watched.get(bytes)),
+                query: query.map(|(form, bytes)| (form, members.watched.get(bytes))),
+                prepare,
                 members,
                 last: None,
                 task: Background::default(),
@@ -92,14 +101,38 @@ impl<A> Watch<A> {
     /// Safe to cancel: the watch goes on following the log. The next call gets an answer that a
     /// member has given or confirmed within the [`patience`](crate::SessionConfig::patience).
     pub async fn next(&mut self) -> Result<Applied<A>, ClientError> {
-        let outcome = poll_fn(|context| self.answers.poll(context)).await;
-        (self.decode)(outcome)
+        poll_fn(|context| self.poll(context)).await
+    }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Outcome<A>> {
+        let (form, outcome) = ready!(self.answers.poll(context))?;
+        Poll::Ready((self.decode)(form, outcome))
     }
 }
 
 impl Answers {
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Applied<Bytes>, ClientError>> {
-        let query = self.query.clone()?;
+    /// Returns the next outcome, with the form that the query had.
+    fn poll(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<(&Form, Outcome<Bytes>), ClientError>> {
+        let outcome = loop {
+            let outcome = ready!(self.poll_query(context));
+            let (form, _) = self.query.as_ref().map_err(Clone::clone)?;
+            if !self.members.versions.should_repeat(form, &outcome) {
+                break outcome;
+            }
+            let watched = &self.members.watched;
+            self.query = (self.prepare)().map(|(form, bytes)| (form, watched.get(bytes)));
+            // Equal bytes may mean another answer now.
+            self.last = None;
+        };
+        let (form, _) = self.query.as_ref().map_err(Clone::clone)?;
+        Poll::Ready(Ok((form, outcome)))
+    }
+
+    fn poll_query(&mut self, context: &mut Context<'_>) -> Poll<Outcome<Bytes>> {
+        let query = Arc::clone(&self.query.as_ref().map_err(Clone::clone)?.1);
         let begin = || {
             self.offer = Arc::default();
             follow(
@@ -201,8 +234,7 @@ impl<A> Stream for Watch<A> {
         if self.has_ended {
             return Poll::Ready(None);
         }
-        let outcome = ready!(self.answers.poll(context));
-        let answer = (self.decode)(outcome);
+        let answer = ready!(self.poll(context));
         self.has_ended = answer.as_ref().is_err_and(|error| !error.is_retryable());
         Poll::Ready(Some(answer))
     }

@@ -43,14 +43,14 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         command: Bytes,
         out: &mut Effects<L, S>,
     ) {
-        match self.known_reply(call) {
+        match self.known_reply(call, &command) {
             Some((at, reply)) => out.push(Effect::Reply { ticket, at, reply }),
             None => self.take(clock, ticket, Some(call), command, out),
         }
     }
 
     /// Returns the stored reply to a command that this member has applied.
-    fn known_reply(&self, call: SessionCall) -> Option<(Position, S::Reply)> {
+    fn known_reply(&self, call: SessionCall, command: &[u8]) -> Option<(Position, S::Reply)> {
         let SessionCall::Apply {
             session, sequence, ..
         } = call
@@ -62,8 +62,17 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         let sessions = &self.state.bookkeeping.sessions;
         match sessions.known(session, sequence)? {
-            Admission::Seen(at, reply) => Some((at, self.state.machine.read_stored_reply(&reply)?)),
+            Admission::Seen(at, reply) => Some((at, self.read_reply(command, &reply)?)),
             Admission::Fresh | Admission::Refused(_) => None,
+        }
+    }
+
+    /// Decodes the stored reply to `command`, with the type that has given it.
+    fn read_reply(&self, command: &[u8], stored: &[u8]) -> Option<S::Reply> {
+        if self.state.bookkeeping.is_superseded(command) {
+            self.state.machine.read_former_reply(stored)
+        } else {
+            self.state.machine.read_stored_reply(stored)
         }
     }
 
@@ -121,7 +130,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 },
                 command,
             )) => {
-                let outcome = match sessions.admit(at.time, (session, sequence, received)) {
+                let admission = sessions.admit(at.time, (session, sequence, received));
+                let outcome = match admission {
+                    Admission::Fresh if self.state.bookkeeping.is_superseded(command) => {
+                        Outcome::Failed(RequestError::SUPERSEDED)
+                    }
                     Admission::Fresh => {
                         let stored = &mut self.reply_buffer;
                         stored.clear();
@@ -133,12 +146,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                         }
                         return reply.map(|reply| Outcome::Reply(at.position, reply));
                     }
-                    Admission::Seen(first, reply) => {
-                        match self.state.machine.read_stored_reply(&reply) {
-                            Some(reply) => Outcome::Reply(first, reply),
-                            None => failed(SessionError::Forgotten),
-                        }
-                    }
+                    Admission::Seen(first, reply) => match self.read_reply(command, &reply) {
+                        Some(reply) => Outcome::Reply(first, reply),
+                        None => failed(SessionError::Forgotten),
+                    },
                     Admission::Refused(error) => failed(error),
                 };
                 self.state.bookkeeping.skipped.insert(at.position, 1);

@@ -37,6 +37,9 @@ pub(crate) struct Bookkeeping {
     /// Version of the last switch. Stored as a field that older programs refuse.
     #[serde(skip)]
     pub(crate) switched: Option<u16>,
+    /// Version of the last switch that has replaced the type of the machine. Stored likewise.
+    #[serde(skip)]
+    pub(crate) replaced_by: Option<u16>,
     /// Present generation, unless that is the first. Stored as fields that older programs refuse.
     #[serde(skip)]
     pub(crate) generation: Option<Box<Generation>>,
@@ -63,6 +66,7 @@ const HAS_HASHES: u8 = 8;
 const SWITCHED: u8 = fields::REQUIRED + 1;
 const SEALED: u8 = fields::REQUIRED + 2;
 const GENERATION: u8 = fields::REQUIRED + 3;
+const REPLACED_BY: u8 = fields::REQUIRED + 8;
 
 impl Bookkeeping {
     /// Returns a fingerprint of this and the state machine.
@@ -103,6 +107,9 @@ impl Bookkeeping {
         if let Some(version) = self.switched {
             fields::push(&mut bytes, SWITCHED, version.into());
         }
+        if let Some(version) = self.replaced_by {
+            fields::push(&mut bytes, REPLACED_BY, version.into());
+        }
         if self.is_sealed {
             fields::push(&mut bytes, SEALED, 1);
         }
@@ -127,6 +134,7 @@ impl Bookkeeping {
                 RESTORED_FROM => this.restored_from = Some(fields::number(value)?),
                 HAS_HASHES => this.has_hashes = true,
                 SWITCHED => this.switched = Some(fields::number(value)?.try_into().ok()?),
+                REPLACED_BY => this.replaced_by = Some(fields::number(value)?.try_into().ok()?),
                 SEALED => this.is_sealed = true,
                 GENERATION => {
                     this.generation = Some(postcard::from_bytes(&fields::joined(rest, tag)?).ok()?);
@@ -145,6 +153,17 @@ impl Bookkeeping {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_version_that_has_replaced_a_type_has_these_bytes() {
+        let mut book = Bookkeeping::default();
+        let plain = book.encode();
+        book.replaced_by = Some(3);
+        let bytes = book.encode();
+        assert_eq!(bytes[plain.len()..], [fields::REQUIRED + 8, 1, 3]);
+        let read = Bookkeeping::decode(&bytes).map(|read| read.replaced_by);
+        assert_eq!(read, Some(Some(3)));
+    }
 
     #[test]
     fn bookkeeping_grows_by_fields_that_older_programs_skip() {

@@ -85,7 +85,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     ) {
         let is_command = matches!(call, None | Some(SessionCall::Apply { .. }));
         let taken = self.may_write().and_then(|()| {
-            if is_command {
+            // Only the log can tell that no earlier attempt at a superseded command has counted.
+            let is_superseded = call.is_some() && self.state.bookkeeping.is_superseded(&command);
+            if is_command && !is_superseded {
                 self.state.machine.check_command(&command)?;
                 if let Some(reply) = self.rejection(&command) {
                     let at = self.state.applied;

@@ -2,18 +2,31 @@
 //!
 //! The switch takes the path of a write. That all members know the version is only checked for the
 //! operator's sake: a member that does not know it ends at the entry, so no state can differ.
+//!
+//! A switch that names its version replaces the type of the machine. A command of the former type
+//! may be on its way by then, and its bytes would mean something else behind the switch. So from
+//! there on, a command has no effect unless it names at least that version.
 
 use alloc::format;
 
-use quorate_core::parts::switch_to;
+use quorate_core::parts::{split_version, switch_to};
 use quorate_core::{ApplyContext, ReplicatedLog, RequestError, StateMachine, Ticket};
 
 use crate::Replica;
 use crate::event::{Clock, Effect, Effects};
+use crate::snapshot::bookkeeping::Bookkeeping;
 
 /// Returns the latest version that the program of `machine` knows.
 pub(crate) fn latest_version<S: StateMachine>(machine: &S) -> u16 {
     machine.command_version().max(machine.version_in_use())
+}
+
+impl Bookkeeping {
+    /// Returns `true` if `command` belongs to a type of machine that a switch has replaced.
+    #[inline]
+    pub(crate) fn is_superseded(&self, command: &[u8]) -> bool {
+        self.replaced_by.is_some() && split_version(command).0 < self.replaced_by
+    }
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
@@ -47,10 +60,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.state.bookkeeping.switched.is_some()
     }
 
-    /// Applies a switch to `version`. A repeated one changes nothing.
+    /// Applies the `entry` that switches to `version`. A repeated one changes nothing.
     pub(crate) fn apply_switch(
         &mut self,
         at: ApplyContext,
+        entry: &[u8],
         version: u16,
         ticket: Option<Ticket>,
         out: &mut Effects<L, S>,
@@ -67,8 +81,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         if !is_due && state.bookkeeping.switched < Some(version) {
             let why = format!(
-                "version {version} begins there, but this state had it in force before: the empty \
-                 state and the result of `upgrade` must keep the version that they come from"
+                "version {version} begins there, and this program lacks the version before it: \
+                 register that one with `after`. With `on_switch`, the empty state and the result \
+                 of `upgrade` must keep the version that they come from"
             );
             return self.condition.on_halt(at.position, why);
         }
@@ -77,6 +92,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         let book = &mut state.bookkeeping;
         book.switched = book.switched.max(Some(version));
+        book.replaced_by = book.replaced_by.max(split_version(entry).0);
         book.skipped.insert(at.position, 1);
         out.extend(ticket.map(|ticket| Effect::Closed { ticket }));
     }

@@ -16,6 +16,7 @@ mod jobs {
     mod outbox;
     mod queue;
     mod simulated;
+    mod v1;
 }
 mod led;
 mod links;
@@ -27,5 +28,6 @@ mod results;
 mod sign_ups;
 mod stopped_logs;
 mod timers;
+mod versions;
 
 use quorate::simulation::Outcome as Result;

@@ -22,7 +22,7 @@ use super::format::name::Series;
 use super::{Archive, ArchiveError, LogReport, Offline, Point, Result};
 use crate::Cluster;
 use crate::cluster::backup::{check_sound, read_copy};
-use crate::cluster::factory::Factory;
+use crate::cluster::factory::{Factory, NamedVersions};
 use crate::cluster::machine::{AnyMachine, Chunks};
 
 /// Number of the running logs that are saved together.
@@ -189,6 +189,7 @@ impl Saving<'_> {
     async fn save_stopped(&self, hosts: Arc<StoppedHosts>, offline: &Offline) -> Result<LogReport> {
         let name = &self.log.name;
         let factory = offline.factory(&self.log.kind, name)?;
+        let factory = factory.with_versions(NamedVersions::of(self.log, &hosts.catalog));
         let id = self.key.log;
         let last_sound = offline.last_sound(name);
         let read = spawn_blocking(move || {

@@ -17,6 +17,7 @@ use super::probe::{Probe, Wanted};
 use super::remains::{Copies, Reaches, Remains};
 use super::service::Ask;
 use super::{Guard, Stop};
+use crate::cluster::factory::NamedVersions;
 use crate::cluster::kind::Kinds;
 use crate::cluster::restore::{Origin, RESTORING, Restore};
 use crate::cluster::{Cluster, ClusterError, Pending};
@@ -273,6 +274,7 @@ impl Cluster {
         let kind = &self.0.front.kinds.0[&copies.log.kind];
         let folders = self.0.host.dir().join(RESTORING);
         let factory = kind.constructors.factory(name.clone(), folders, &[]);
+        let factory = factory.with_versions(NamedVersions::of(&copies.log, &self.catalog()));
         let factory = factory.guarded_by(Arc::clone(&guard.0));
         let built = spawn_blocking(move || catch_panic(|| remains.build(&factory))?);
         let (why, stop) = tokio::select! {

@@ -283,6 +283,14 @@ pub(super) const OF_OTHER_RELEASES: &[Case] = &[
             Level::Degraded,
         );
     }),
+    ("former_unneeded", |scene| {
+        let cause = Cause::FormerUnneeded {
+            kind: MACHINE.into(),
+            version: 1,
+            archived_hours: 168,
+        };
+        scene.add(Subject::Cluster, cause, Level::Note);
+    }),
     ("older_release", |scene| {
         let cause = Cause::OlderRelease(Hosts(vec![NodeId(2)]));
         scene.add(Subject::Cluster, cause, Level::Note);

@@ -4,23 +4,29 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::ops::Deref;
 
-use quorate_node::runtime::tasks::boxed;
+use quorate_node::runtime::tasks::{boxed, spawn_blocking};
 use quorate_replica::Restored;
 
 use super::Offline;
 use crate::ClusterMachine;
 use crate::archive::batch::Batch;
-use crate::archive::{Archive, LogReport, Moment, Result};
+use crate::archive::{Archive, ArchiveError, LogReport, Moment, Result};
 use crate::cluster::kind::MachineType;
-use crate::cluster::machine::AnyMachine;
+use crate::cluster::machine::{AnyMachine, Boxed, Erased};
 
-/// The state machine of a log as it was at some moment. It dereferences to that machine.
+/// The state machine of a log as it was at some moment. It dereferences to that machine. The
+/// state of a [former version](crate::ClusterConfig::after) is converted.
 ///
 /// A machine on disk keeps its files in the directory of the [`Offline`] until this is dropped.
 pub struct ArchivedState<S> {
-    state: Restored<AnyMachine>,
+    state: State,
     report: LogReport,
     machine: PhantomData<S>,
+}
+
+enum State {
+    Latest(Box<Restored<AnyMachine>>),
+    Converted(Boxed),
 }
 
 impl Archive {
@@ -57,7 +63,7 @@ impl Archive {
         moment: Moment,
         offline: &Offline,
         machine: MachineType,
-    ) -> Result<(Restored<AnyMachine>, LogReport)> {
+    ) -> Result<(State, LogReport)> {
         let batch = Batch::new(self);
         let mut histories = self.histories(name).await?;
         let built = histories.build(moment, offline, &batch).await?;
@@ -65,7 +71,15 @@ impl Archive {
             .kinds
             .check(name, &built.description.kind, machine)?;
         batch.on_done(name);
-        Ok((built.state, built.report))
+        let (state, at) = (built.state, built.report.point);
+        let converted =
+            spawn_blocking(
+                move || match state.machine().converted(at.position, at.time) {
+                    Some(converted) => converted.map(State::Converted),
+                    None => Ok(State::Latest(state.into())),
+                },
+            );
+        Ok((converted.await?.map_err(ArchiveError::State)?, built.report))
     }
 }
 
@@ -80,7 +94,10 @@ impl<S: 'static> Deref for ArchivedState<S> {
     type Target = S;
 
     fn deref(&self) -> &S {
-        self.state.machine().downcast()
+        match &self.state {
+            State::Latest(state) => state.machine().downcast(),
+            State::Converted(machine) => Erased::within(&**machine),
+        }
     }
 }
 

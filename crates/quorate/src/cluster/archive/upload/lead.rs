@@ -3,6 +3,7 @@
 //! All entries and states come from the event loop, which checks the epoch first. A deposed primary
 //! may get other entries for the same indexes, and must not add those to its series.
 
+use std::sync::atomic::AtomicU16;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -57,6 +58,8 @@ pub(super) struct Lead {
     /// Locked during the upload of a base, whose parts look like those of a failed one.
     pub(super) base_upload: tokio::sync::Mutex<()>,
     pub(super) began: Instant,
+    /// Latest version of the machine of which the archive is known to have a base.
+    pub(super) base_version: AtomicU16,
 }
 
 struct State {
@@ -178,6 +181,7 @@ impl Lead {
             piece_bytes: archiver.piece_bytes,
             base_upload: tokio::sync::Mutex::default(),
             began: Instant::now(),
+            base_version: AtomicU16::default(),
         });
         let lead = Arc::downgrade(&this);
         // If the queue is full, this lead ends at once, and another one begins.

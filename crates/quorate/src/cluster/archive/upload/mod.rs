@@ -276,6 +276,15 @@ impl Archiver {
         status
     }
 
+    /// Returns `true` if this host leads a log whose archive may have no base of this version.
+    pub(in crate::cluster) fn lacks_base(&self, id: CopyId, version: u16) -> bool {
+        let leads = lock(&self.leads);
+        let lead = leads.get(&id);
+        lead.is_some_and(|lead| {
+            lead.base_version.load(std::sync::atomic::Ordering::Relaxed) < version
+        })
+    }
+
     /// Waits a while for the last uploads of the stopped copies, and ends all tasks.
     pub(in crate::cluster) async fn stop(&self) {
         if timeout(STOP_TIMEOUT, self.stop.closed()).await.is_err() {

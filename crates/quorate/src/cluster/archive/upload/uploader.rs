@@ -470,6 +470,15 @@ impl Uploader {
         )
     }
 
+    /// Tells the lead if the last base is of the version in force.
+    fn note_base(&self, cursor: &Cursor) {
+        let version = self.lead.node.handle.version.load(Ordering::Relaxed);
+        let base = cursor.base.as_ref().and_then(Object::base);
+        if base.is_some_and(|base| base.rules == self.rules(version)) {
+            self.lead.base_version.store(version, Ordering::Relaxed);
+        }
+    }
+
     fn is_base_due(&self, cursor: &Cursor) -> bool {
         let version = self.lead.node.handle.version.load(Ordering::Relaxed);
         let is_outdated = |object: Object| {
@@ -490,6 +499,7 @@ impl Uploader {
         let interval = self.archiver.archive.interval;
         let log = &self.description.name;
         loop {
+            self.note_base(&cursor);
             // All logs of a host are due together, so they have to queue for their bases.
             let bases = Arc::clone(&self.archiver.bases);
             let base_at = self.base_at;
