@@ -77,7 +77,9 @@ impl Session {
                 self.begin(format!("create log {log:?}"), created).await?;
                 self.done(&format!("log {log:?} serves")).await
             }
-            Order::Drop { log, .. } if self.awaits_restore(&log) => self.give_up(&log).await,
+            Order::Drop {
+                log, log_id: None, ..
+            } if self.awaits_restore(&log) => self.give_up(&log).await,
             Order::Drop {
                 log,
                 log_id,

@@ -22,7 +22,7 @@ pub(crate) fn lose_power(dir: &Path, id: NodeId, incarnation: Incarnation) {
 async fn members_that_lost_power_together_serve_again<L>(configure: fn(NodeId) -> L::Config)
 where
     L: ReplicatedLog + Send + 'static,
-    L::Config: Send + 'static,
+    L::Config: Clone + Sync + Send + 'static,
 {
     for lost in [3, 2] {
         let dir = tempfile::tempdir().unwrap();
