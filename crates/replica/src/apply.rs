@@ -147,6 +147,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 }
             }
         }
+        self.follow_type_of_machine(run.last());
         if self.state.bookkeeping.replies.is_some() {
             self.comparison.on_applied(run.last());
         }

@@ -91,7 +91,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Checks the replay against the last notes that were `found` in the journal. Call it before
     /// the first input, and write [`Self::notes`] with each record.
     pub fn check_replay(&mut self, found: Option<ReplayNotes>) {
-        self.comparison.notes.are_kept = self.state.bookkeeping.replies.is_some();
+        self.comparison.notes.are_kept = true;
         self.expect_results(found);
     }
 
@@ -138,12 +138,13 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Returns the notes of the present state, unless the former ones have to stay.
     fn present_notes(&self) -> Option<ReplayNotes> {
+        let replies = self.reply_digest()?;
         let notes = &self.comparison.notes;
         if !notes.are_kept || notes.are_pending() || !self.condition.may_extend() {
             return None;
         }
         Some(ReplayNotes {
-            replies: self.reply_digest()?,
+            replies,
             state: notes.state,
         })
     }

@@ -110,6 +110,21 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         replies.map(ReplyHash::digest)
     }
 
+    /// Begins or ends the hash behind `last`, if a new version of the machine asks for that.
+    #[inline]
+    pub(crate) fn follow_type_of_machine(&mut self, last: Position) {
+        let is_wanted = self.state.machine.compares_replies();
+        let replies = &mut self.state.bookkeeping.replies;
+        if is_wanted == replies.is_some() || self.condition.contradicted_at().is_some() {
+            return;
+        }
+        *replies = is_wanted.then(|| ReplyHash::beginning_behind(last));
+        if !is_wanted {
+            self.comparison.schedule.quiet_at = None;
+            self.accept_other_results();
+        }
+    }
+
     /// Applies the entry at which all members begin their hashes again.
     pub(crate) fn restart_reply_hash(&mut self, at: Position) {
         // Otherwise the majority would confirm a hash that has forgotten the other results.
