@@ -34,6 +34,7 @@ pub(crate) fn anchor(
             if let Value::String(text) = value
                 && (is_path || (key == "archive" && !text.contains(':')))
             {
+                crate::store::check_path(text).map_err(|why| format!("{key}: {why}"))?;
                 let path = path_in_settings(file, text.as_ref());
                 let path = path.map_err(|why| format!("{key}: {why}"))?;
                 *text = (path.into_os_string().into_string())

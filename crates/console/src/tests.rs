@@ -533,6 +533,7 @@ fn a_flag_overrides_the_file_and_a_mistyped_key_is_named() {
         ("yes = true", "\"yes\" is no setting"),
         ("reuse-id = 'no'", "reuse-id has to be true or false"),
         ("id = 1", "--seeds"),
+        ("archive = '~/archive'", "only a shell"),
         ("id = 1\nseeds = '1=a:1 2=b:1'", "with commas"),
         ("id = 'one'\nseeds = '1=a:1'", "--id"),
     ] {
