@@ -412,8 +412,8 @@ fn copies_that_differ_serve_nobody_until_one_is_kept() {
         assert!(world.on(1, keep).unwrap_err().contains("no dispute"));
         EDITS.set([Edit::Chance; 3]);
         pay(world, 1, 9);
-        EDITS.set([Edit::None; 3]);
         world.wait(SECOND * 2);
+        EDITS.set([Edit::None; 3]);
         assert_eq!([1, 2, 3].map(|host| sum(world, host)), [None; 3]);
         await_health(world, 1, "Cluster::keep_copy");
         assert!(is_ready(world, 1), "its other logs serve");
