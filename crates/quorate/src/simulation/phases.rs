@@ -12,6 +12,10 @@ use crate::Catalog;
 const AWAITED_FOR: Duration = Duration::from_secs(3);
 
 /// Returns the phase of the change that a log is in, if it is in one.
+#[cfg_attr(
+    not(feature = "simulation-internals"),
+    allow(unreachable_pub, reason = "only `internals` exports it")
+)]
 pub fn phase_of(catalog: &Catalog, log: &Log) -> Option<&'static str> {
     let change = log.change.and_then(|number| catalog.changes.get(&number));
     Some(match change {

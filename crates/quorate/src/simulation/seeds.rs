@@ -58,6 +58,10 @@ fn how_to_repeat(seed: u64) -> String {
 }
 
 /// Runs `test` once. Returns the hash of its trace, or the report of its failure.
+#[cfg_attr(
+    not(feature = "simulation-internals"),
+    allow(unreachable_pub, reason = "only `internals` exports it")
+)]
 pub fn run_seed(seed: u64, test: &mut dyn FnMut(&mut Simulation)) -> Result<u64, Failure> {
     assert!(
         tokio::runtime::Handle::try_current().is_err(),

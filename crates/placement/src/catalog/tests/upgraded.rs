@@ -549,3 +549,35 @@ fn from_version_4_on_a_replacement_has_room_and_a_name_of_its_own() {
     assert!(refusal.is_err_and(|why| why.contains("reserved")));
     catalog.accept([create("more")]);
 }
+
+/// All later versions must read these.
+#[test]
+fn version_4_has_these_bytes() {
+    let mut catalog = Catalog::default();
+    let first = vec![
+        Order::Upgrade,
+        Order::RememberPolicies,
+        Order::UpgradeToFourth,
+        Order::Reserve(vec!["r".into(), "s".into()]),
+        Order::Unreserve("s".into()),
+        Order::BeginWithVersion("k".into(), 2),
+        Order::UseIndexes("n".into(), Position(5)),
+    ];
+    let later = vec![
+        Order::Erase(LOG),
+        Order::Erased(LOG, 1, host(1)),
+        Order::WantNamedVersion("k".into(), 3),
+        Order::create("o", "k", LogSpec::default()),
+        Order::DropUnarchived(NEW),
+    ];
+    let orders = [encode_command(&first), encode_command(&later)].concat();
+    catalog.accept(first.into_iter().chain(first_orders()).chain(later));
+    let mut snapshot = catalog.snapshot();
+    let bytes = snapshot.next_chunk(usize::MAX).expect("it is not empty");
+    let text = format!("{}\n{}\n", orders.escape_ascii(), bytes.escape_ascii());
+    assert_eq!(text, include_str!("../golden-4.txt"));
+    assert_eq!(
+        Catalog::restore(&mut [bytes].into_iter()).ok(),
+        Some(catalog)
+    );
+}
