@@ -28,6 +28,8 @@ impl<const BUILD: u8> TypedStateMachine for Sum<BUILD> {
     type Command = u64;
     type Reply = ();
 
+    const COMPARED: bool = false;
+
     fn apply(&mut self, _: ApplyContext, number: u64) {
         self.sum += number;
         self.may_differ |= number % 2 == 1;
