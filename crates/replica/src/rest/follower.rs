@@ -7,6 +7,7 @@ use core::time::Duration;
 
 use quorate_core::{Instant, NodeId, Relation, ReplicatedLog, StateMachine};
 
+use super::leader::STUCK_AFTER;
 use super::vouched::{Need, PERIOD, Vouched, Word, facts_for};
 use crate::Replica;
 use crate::event::Effects;
@@ -34,7 +35,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return Need::Tick;
         };
         let status = self.leading.status;
-        let awaits_commit = status.committed < status.last;
+        // A leader tells no commit of entries that this follower has not stored, so asking is futile.
+        let is_stuck = status.durable < status.last && now.since(self.rest.active_at) >= STUCK_AFTER;
+        let awaits_commit = status.committed < status.last && !is_stuck;
         let has_work = has_work || status.durable < status.last;
         let mut due = word.arrived + PERIOD + SLACK + self.rest.vouched.lateness / 2;
         if awaits_commit {

@@ -10,7 +10,7 @@ use crate::{Replica, crowd};
 
 /// Time after which followers that lag, and store nothing, no longer keep their leader awake. Their
 /// disk may hang for hours. They still get the heartbeats of a rest, and each answer is acted on.
-const STUCK_AFTER: Duration = Duration::from_secs(10);
+pub(super) const STUCK_AFTER: Duration = Duration::from_secs(10);
 
 /// Distance of the followers that are heard from the end of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
