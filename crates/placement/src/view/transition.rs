@@ -75,8 +75,9 @@ impl Transition {
     /// Returns the cause that stands for an `outage` while this transition is usual.
     pub(super) fn explain(self, outage: Cause) -> Cause {
         match (self.stage, outage) {
+            (Stage::Established, waiting @ Cause::AwaitsCatalog)
+            | (_, waiting @ Cause::FounderStarts(_)) => waiting,
             (Stage::Established, _) => Cause::Electing,
-            (_, waiting @ Cause::FounderStarts(_)) => waiting,
             _ => Cause::Founding,
         }
     }
