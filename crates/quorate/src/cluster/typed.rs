@@ -162,6 +162,29 @@ fn constructors_of(
     }
 }
 
+fn config_of(
+    id: CopyId,
+    opening: &Opening,
+    timing: Timing,
+    factory: &Arc<Factory>,
+) -> LogConfig<AnyMachine> {
+    let mut log = LogConfig::with_timing(
+        opening.policy,
+        opening.generation,
+        &opening.voters,
+        timing,
+        Arc::<Factory>::clone(factory),
+    );
+    log.first_leader = opening.voters.first().copied();
+    log.label = Some(opening.name.clone());
+    log.reserve = if id == CopyId::CATALOG {
+        LastReserve::Owns
+    } else {
+        LastReserve::Leaves
+    };
+    log.has_catalog(opening.has_catalog)
+}
+
 /// Adds the index to the error of an opening that a command has ended.
 fn name_command(error: HostError, factory: &Factory) -> HostError {
     match (&error, factory.guard.failure()) {
@@ -231,21 +254,7 @@ impl Program for Typed {
                 host.keep_space_of(Arc::downgrade(folders));
             }
             prepare_founder(&host, own, &Self::name(id), &opening, &factory).await?;
-            let mut log = LogConfig::with_timing(
-                opening.policy,
-                opening.generation,
-                &opening.voters,
-                timing,
-                Arc::<Factory>::clone(&factory),
-            );
-            log.first_leader = opening.voters.first().copied();
-            log.label = Some(opening.name);
-            log.reserve = if id == CopyId::CATALOG {
-                LastReserve::Owns
-            } else {
-                LastReserve::Leaves
-            };
-            let log = log.has_catalog(opening.has_catalog);
+            let log = config_of(id, &opening, timing, &factory);
             let node = open_copy(&host, &Self::name(id), log, opening.founds).await;
             let node = node.map_err(|error| name_command(error, &factory))?;
             #[cfg(feature = "archive")]

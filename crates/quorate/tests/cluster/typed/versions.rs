@@ -141,7 +141,7 @@ async fn the_operator_can_go_back_until_the_switch_and_not_after_it() {
 
     let hasty = alone::<Hasty>(dir.path()).await;
     let halted = within(hasty.until_halted()).await.unwrap();
-    assert!(halted.reason.contains("in force before"), "{halted}");
+    assert!(halted.reason.contains("must keep the version"), "{halted}");
     hasty.stopped().await;
 
     // The command comes before the member has applied the switch again.

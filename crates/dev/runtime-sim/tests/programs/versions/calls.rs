@@ -59,7 +59,7 @@ fn a_client_of_the_new_type_reads_both_sides_of_the_switch() {
     });
 }
 
-/// A client whose tally has no points.
+/// A client of a later version, whose tally has no points, and whose query is a text.
 #[derive(Clone, Serialize, Deserialize)]
 struct Terse;
 
@@ -72,7 +72,7 @@ impl TypedStateMachine for Terse {
     type Command = v3::Command;
     type Reply = Votes;
 
-    const VERSION: u16 = 3;
+    const VERSION: u16 = 4;
 
     fn apply(&mut self, _: ApplyContext, _: v3::Command) -> Votes {
         unreachable!("no host runs it")
