@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::{Position, StateMachine, decode_command};
+use quorate_core::{Position, StateMachine, Timestamp, decode_command};
 use quorate_node::runtime::knob::Knob;
 use quorate_node::runtime::tasks::boxed;
 use quorate_placement::{HostState, LogId, LogSpec, Order};
 use tokio::time::{Instant, sleep};
 
 use super::batch::{Batch, Job};
-use super::format::inventory::{Description, Inventory};
+use super::format::inventory::Description;
 use super::format::pack::Packs;
 use super::moment::wall_time;
 use super::read::Source;
@@ -411,7 +411,7 @@ impl Cluster {
         for (kind, version) in &source.inventory.in_force {
             self.put_in_force(kind, *version).await?;
         }
-        self.note_dropped_names(&source.inventory).await?;
+        self.note_dropped_names(archive, &source).await?;
         let packs = source.packs(archive, None).await?;
         let batch = Batch::new(archive);
         let mut jobs: Vec<Job<'_>> = Vec::new();
@@ -429,17 +429,26 @@ impl Cluster {
     }
 
     /// Lets later logs begin above the indexes of the logs that the archived cluster had dropped.
-    async fn note_dropped_names(&self, inventory: &Inventory) -> Result<()> {
+    async fn note_dropped_names(&self, archive: &Archive, source: &Source) -> Result<()> {
         if !self.catalog().is_fourth {
             return Ok(());
         }
-        let living = inventory.living();
+        let living = source.inventory.living();
         let mut orders = Vec::new();
-        for listed in inventory.logs.values() {
+        for (key, listed) in &source.inventory.logs {
             let name = &listed.description.name;
-            if !living.contains_key(name.as_str()) {
-                orders.push(Order::UseIndexes(name.clone(), listed.archived.position));
+            if living.contains_key(name.as_str()) {
+                continue;
             }
+            let mut used = listed.archived.position;
+            if used == Position::ZERO {
+                // It has ended before its leader reported an upload.
+                let folder = key.folder(source.cluster);
+                let objects = archive.store.objects(&folder, Timestamp::ZERO).await?;
+                let ends = objects.iter().map(|object| object.last.position);
+                used = ends.max().unwrap_or_default();
+            }
+            orders.push(Order::UseIndexes(name.clone(), used));
         }
         for orders in orders.chunks(NAMES_AT_ONCE) {
             self.order(orders.to_vec()).await?;

@@ -138,7 +138,7 @@ fn a_primary_that_has_missed_a_promotion_does_not_mark_the_end_of_the_log() {
     simulate([0], |world| {
         let store = FaultyStore::new(0);
         let archive = archive_in(&store);
-        start_with(world, 3, archive.clone());
+        start_with(world, 4, archive.clone());
         world.on(1, async |cluster| {
             let policy = "primary-backup/push/one/local".parse()?;
             let spec = LogSpec::new(policy).hosts([3, 1, 2].map(NodeId));
@@ -227,7 +227,7 @@ fn a_new_cluster_repeats_no_index_of_a_name() {
         start(world, 1, "raft");
         let (archive, last) = world.on(1, async |cluster| {
             let mut last = vec![write(&cluster, "a", [1]).await?];
-            for name in ["b", "b", "c"] {
+            for name in ["b", "b", "c", "c"] {
                 create(&cluster, name, "raft").await?;
                 last.push(write(&cluster, name, [1]).await?);
                 cluster.drop(name).await?;
@@ -244,7 +244,7 @@ fn a_new_cluster_repeats_no_index_of_a_name() {
             cluster.restore_all(&archive).await?;
             assert_far_above(write(&cluster, "a", [2]).await?, last[0]);
             create(&cluster, "c", "raft").await?;
-            assert_far_above(write(&cluster, "c", [2]).await?, last[3]);
+            assert_far_above(write(&cluster, "c", [2]).await?, last[4]);
 
             let (file, position) = (root().join("backup"), Position(500));
             Cluster::backup_machine_at(&List::default(), "list", position, &file)?;

@@ -210,6 +210,14 @@ impl Inventory {
             && self.logs.iter().all(is_same)
     }
 
+    /// Returns `true` if a log has come and gone between its catalog and this later one.
+    pub(crate) fn has_missed_a_log(&self, catalog: &Catalog) -> bool {
+        let created = catalog.last_log.get().saturating_sub(self.last_log.get());
+        let present = catalog.logs.keys().filter(|id| **id > self.last_log);
+        present.count() < created as usize
+            || self.unborn.iter().any(|id| !catalog.logs.contains_key(id))
+    }
+
     /// Takes over the logs of a catalog. Those that it lacks have ended `now`.
     pub(crate) fn follow(&mut self, catalog: &Catalog, now: Timestamp) -> Result<()> {
         if !self.precedes(catalog) {

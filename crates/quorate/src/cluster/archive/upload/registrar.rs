@@ -158,6 +158,7 @@ impl Registrar {
                 (machine.downcast::<Catalog>().clone(), now)
             });
         let (catalog, now) = read.await?;
+        let has_missed_a_log = known.inventory.has_missed_a_log(&catalog);
         if has_stranger || known.root.has_conflict || known.inventory.follow(&catalog, now).is_err()
         {
             // This fails if the stranger is the successor of this leader.
@@ -170,6 +171,10 @@ impl Registrar {
             let margin = REPORT_AGE_MAX.as_millis() as u64;
             known.alone_since = Some(known.inventory.version.time.plus_millis(margin));
             known.root.complete(&mut known.inventory).await?;
+        } else if has_missed_a_log {
+            // Otherwise it would expire late, and come back in a restore of all logs.
+            let present = ClusterFolder::list(&archive.store, self.cluster).await?;
+            present.complete(&mut known.inventory).await?;
         }
         let reported = archiver.ask(reported).await.ok_or(ClusterError::Stopped)?;
         for (key, listed) in &mut known.inventory.logs {
