@@ -95,6 +95,8 @@ fn replacement_is_released_only_with_a_live_majority_and_no_running_copy_behind(
         reports.truncate(conditions.len());
         for (report, condition) in reports.iter_mut().zip(conditions.clone()) {
             let leads = report.id == NodeId(1);
+            // Otherwise the only host of the former log could go on with that.
+            report.details.last_log = NEW.log;
             report.copies.insert(
                 NEW,
                 CopyReport {
