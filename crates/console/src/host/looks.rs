@@ -162,7 +162,7 @@ impl Awaited<'_> {
                     let policy = log.wanted_policy.unwrap_or(log.policy);
                     match wanted {
                         Wanted::Hosts(named)
-                            if BTreeSet::from_iter(named) != hosts.iter().collect() =>
+                            if named.iter().collect::<BTreeSet<_>>() != hosts.iter().collect() =>
                         {
                             Some(format!("log {name:?} has the hosts {}", list(hosts)))
                         }

@@ -98,17 +98,7 @@ impl Session {
                 )
                 .await
             }
-            Order::Move { log, hosts, wait } => {
-                let hosts: Vec<_> = hosts.into_iter().map(NodeId).collect();
-                self.confirm_goals(&log, None, Some(hosts.len())).await?;
-                let moved = cluster.move_to(&log, &hosts);
-                let awaited = Awaited::Log(&log, Wanted::Hosts(&hosts));
-                let hosts = list(&hosts);
-                self.begin(format!("move log {log:?} to hosts {hosts}"), moved)
-                    .await?;
-                self.ordered(wait, awaited, &format!("log {log:?} is on hosts {hosts}"))
-                    .await
-            }
+            Order::Move { log, hosts, wait } => self.move_log(&log, hosts, wait).await,
             Order::Promote { log, host, force } => self.promote(&log, host, force).await,
             Order::Switch { kind, wait } => self.switch(kind.as_deref(), wait).await,
             Order::Skip { log, keep } => self.skip(&log, &keep).await,
@@ -137,6 +127,18 @@ impl Session {
         }
         self.wait(None, awaited).await?;
         self.done(goal).await
+    }
+
+    async fn move_log(&mut self, name: &str, hosts: Vec<u64>, wait: Wait) -> Result {
+        let hosts: Vec<_> = hosts.into_iter().map(NodeId).collect();
+        self.confirm_goals(name, None, Some(hosts.len())).await?;
+        let listed = list(&hosts);
+        let moved = self.cluster().move_to(name, &hosts);
+        self.begin(format!("move log {name:?} to hosts {listed}"), moved)
+            .await?;
+        let awaited = Awaited::Log(name, Wanted::Hosts(&hosts));
+        self.ordered(wait, awaited, &format!("log {name:?} is on hosts {listed}"))
+            .await
     }
 
     /// Without an address, it ends the drain of a member.

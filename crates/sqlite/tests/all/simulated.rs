@@ -67,7 +67,7 @@ fn tokens_differ_between_databases_and_outlive_a_crash() {
             let rows = calls.join_all().await.into_iter();
             Ok(rows.collect::<Result<Vec<Vec<_>>, _>>()?.concat())
         });
-        let drawn = BTreeSet::from_iter(drawn);
+        let drawn: BTreeSet<_> = drawn.into_iter().collect();
         assert_eq!(drawn.len(), NAMES.len());
         world.crash(1);
         world.heal();
