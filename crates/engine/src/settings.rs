@@ -77,6 +77,11 @@ impl Settings {
         self.repairs || self.awaits_init
     }
 
+    /// Returns `true` if an empty directory may be a lost disk.
+    pub(crate) const fn is_wary(&self) -> bool {
+        self.holds_empty_member() || !self.may_create
+    }
+
     pub(crate) fn is_persistent(&self) -> bool {
         self.journal.durability != Durability::Memory
     }

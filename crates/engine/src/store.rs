@@ -170,10 +170,8 @@ impl<D: Disk> Store<D> {
         now: Instant,
     ) -> Result<Recovered<D, L, S>, RecoveryError> {
         let id = self.settings.id;
-        let is_wary = self.settings.holds_empty_member() || !self.settings.may_create;
-        if !L::CAN_BE_REPAIRED {
-            self.forbid_repair()?;
-        }
+        let is_wary = self.settings.is_wary();
+        self.limit_repair(L::CAN_BE_REPAIRED)?;
         let configured = L::member_id(&mut log, id);
         if let Some(generation) = state.restored.generation() {
             L::set_generation(&mut log, generation);
@@ -181,8 +179,7 @@ impl<D: Disk> Store<D> {
         let recorded = self.files.as_ref().and_then(|all| all.founders.founders());
         let has_history = recorded.is_some() && !self.record.is_blank();
         if self.settings.joins || (self.settings.has_seeds && has_history) {
-            let is_empty = self.last() == Mark::ZERO;
-            founders::join::<L>(id, &mut log, recorded, is_empty);
+            founders::join::<L>(id, &mut log, recorded, self.last() == Mark::ZERO);
         }
         let named = L::founders(&mut log, recorded);
         if configured != id || named.as_ref().is_some_and(|(named, _)| *named != id) {
@@ -237,10 +234,10 @@ impl<D: Disk> Store<D> {
     }
 
     /// Keeps a member from returning without its data, if its protocol would let it vote at once.
-    fn forbid_repair(&mut self) -> Result<(), JournalError> {
-        self.settings.repairs = false;
+    fn limit_repair(&mut self, can_be_repaired: bool) -> Result<(), JournalError> {
+        self.settings.repairs &= can_be_repaired;
         let files = self.files.as_ref();
-        if files.is_some_and(|files| files.run.is_repaired()) {
+        if !can_be_repaired && files.is_some_and(|files| files.run.is_repaired()) {
             let why = "this member has lost data, and its protocol cannot repair it: replace it by \
                        a member with a new id";
             return Err(JournalError::Config(why.to_owned()));

@@ -157,12 +157,8 @@ async fn a_directory_of_another_history_retires_nobody() {
 async fn a_first_member_that_lost_its_disk_returns_to_the_cluster_that_has_grown() {
     let mut cluster = Cluster::start(0).await;
     let first = start(&mut cluster, ALL[0], &[1]).await;
-    assert_eq!(
-        first.history().standing,
-        Standing::Empty,
-        "it listens first"
-    );
-    first.found().await.unwrap();
+    // Nobody can call it yet. At its return it knows of others, and listens for them first.
+    assert_eq!(first.history().standing, Standing::Admitted);
     for _ in 0..20 {
         increment_surely(&first, "a").await;
     }

@@ -341,11 +341,7 @@ impl Catalog {
             Order::UseIndexes(name, upto) => self.use_indexes(&name, upto),
             Order::Erased(id, number, host) => self.on_erased(id, number, host),
             Order::CancelRestore(id) => self.cancel_restore(id)?,
-            Order::Copies(id, copies) => {
-                let (copies, log) = (self.check_copies(copies)?, self.log(id)?);
-                (log.copies, log.wanted_hosts) = (copies, Vec::new());
-                log.has_default_copies = false;
-            }
+            Order::Copies(id, copies) => self.set_copies(id, copies)?,
             Order::Move(id, hosts) => self.name_hosts(id, hosts)?,
             Order::Lead(id, host) => self.prefer(id, host, true)?,
             Order::Prefer(id, host) => self.prefer(id, host, false)?,
@@ -372,10 +368,7 @@ impl Catalog {
             }
             Order::Release(id) => self.release(id)?,
             Order::Progress(number, host, percent) => self.progress(number, host, percent)?,
-            Order::Inherit(copy, host) => {
-                let log = self.founding(copy)?;
-                log.heirs = sorted(log.heirs.iter().copied().chain([host]));
-            }
+            Order::Inherit(copy, host) => self.add_heir(copy, host)?,
             Order::Finish(number, at) => self.finish(number, at, time)?,
             Order::Undo(number, why) => self.undo_unless_sealing(number, why)?,
             Order::Abandon(number, seen) => self.abandon(number, &seen)?,
@@ -505,6 +498,19 @@ impl Catalog {
         self.last_log.0 += 1;
         self.logs.insert(self.last_log, Arc::new(log));
         Ok(self.last_log)
+    }
+
+    fn set_copies(&mut self, id: LogId, copies: u64) -> Checked {
+        let (copies, log) = (self.check_copies(copies)?, self.log(id)?);
+        (log.copies, log.wanted_hosts) = (copies, Vec::new());
+        log.has_default_copies = false;
+        Ok(())
+    }
+
+    fn add_heir(&mut self, copy: CopyId, host: NodeId) -> Checked {
+        let log = self.founding(copy)?;
+        log.heirs = sorted(log.heirs.iter().copied().chain([host]));
+        Ok(())
     }
 
     fn name_hosts(&mut self, id: LogId, hosts: Vec<NodeId>) -> Checked {

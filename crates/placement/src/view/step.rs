@@ -203,11 +203,7 @@ impl Step {
     pub fn plain_words(&self) -> String {
         match self {
             Self::SeeCatalog => "take the steps for the catalog".to_owned(),
-            Self::SeeHosts(hosts) => {
-                format!(
-                    "take the steps for {hosts}, and first any for a lost quorum of the catalog"
-                )
-            }
+            Self::SeeHosts(hosts) => format!("take the steps for {hosts}, {CATALOG_FIRST}"),
             Self::SeeQuorum => "bring its quorum back first".to_owned(),
             Self::SeeRescue => "take the steps for the lost quorum".to_owned(),
             Self::Start(hosts) => format!("start {hosts}"),
@@ -236,11 +232,7 @@ impl Step {
             Self::NameOtherHosts(_) => "name other hosts".to_owned(),
             Self::RaiseCopies(_) => RAISE_COPIES.to_owned(),
             Self::Switch(_) => SWITCH.to_owned(),
-            Self::Verify => {
-                "see that no rule or program deletes in the store. The cluster uploads the \
-                             present state again"
-                    .to_owned()
-            }
+            Self::Verify => VERIFY.to_owned(),
             Self::DeclareSlow(kind) => {
                 format!("have the program declare that the machine {kind:?} may be slow")
             }
@@ -278,6 +270,9 @@ impl Step {
     }
 }
 
+const CATALOG_FIRST: &str = "and first any for a lost quorum of the catalog";
+const VERIFY: &str = "see that no rule or program deletes in the store. The cluster uploads the \
+    present state again";
 const RESTORE_ALL: &str =
     "start the other hosts of that cluster. If all their disks are lost, restore all logs";
 const FINISH_RESTORE: &str = "if that restore has ended, repeat it, or drop the logs that it lacks";

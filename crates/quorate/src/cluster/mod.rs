@@ -210,16 +210,27 @@ impl Cluster {
             stop,
             ended,
         };
+        let ports = serve(service, listener, host, config.port);
+        Ok(Self::launch(handle, driver, ports, stopping, end))
+    }
+
+    /// Starts the tasks of a host.
+    fn launch(
+        handle: Handle,
+        driver: Driver<Typed>,
+        ports: impl Future<Output = ()> + Send + 'static,
+        stopping: watch::Receiver<()>,
+        end: watch::Sender<Option<ClusterEnd>>,
+    ) -> Self {
         #[cfg(feature = "tls")]
         spawn(handle.certificates.clone().watch(driver.asker()));
-        let ports = serve(service, listener, host, config.port);
         // A task of its own, so that the logs are also stopped after its panic.
         let running = spawn(run(driver, ports, stopping).in_current_span());
         let this = Self(Arc::new(handle));
         spawn(this.stop_after(running, end));
         spawn(this.switch_when_due());
         spawn(this.erase_when_ordered());
-        Ok(this)
+        this
     }
 
     /// Returns a task that stops the logs and the uploads behind the keeper, and tells of the end.
