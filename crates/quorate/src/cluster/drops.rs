@@ -72,10 +72,12 @@ impl Cluster {
 
     fn drop_log<'a>(&'a self, name: &'a str, options: DropOptions) -> Pending<'a, ()> {
         Box::pin(async move {
-            if options.only.is_none() && self.drop_reservation(name).await? {
+            let (mut before, id) = self.look_up_in_catalog(name, self.deadline()).await?;
+            if id.is_none() && options.only.is_none() && before.is_reserved(name) {
+                // That gives its restore up.
+                self.order(vec![Order::Unreserve(name.to_owned())]).await?;
                 return Ok(());
             }
-            let (mut before, id) = self.look_up_in_catalog(name, self.deadline()).await?;
             let id = id.ok_or_else(|| ClusterError::NotFound(name.to_owned()))?;
             check_is_meant(name, options.only, Some(id))?;
             let log = Arc::clone(&before.logs[&id]);

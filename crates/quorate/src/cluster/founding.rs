@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_placement::{Founding, Log, LogId, Order};
+use quorate_placement::{Founding, Log, LogId};
 use tokio::time::{Instant, sleep};
 
 use super::view::RETRY_AFTER;
@@ -117,15 +117,5 @@ impl Cluster {
             }
             sleep(RETRY_AFTER).await;
         }
-    }
-
-    /// Frees a name that is reserved for a restore, and has no log. Returns `false` for any other.
-    pub(super) async fn drop_reservation(&self, name: &str) -> Result<bool, ClusterError> {
-        let (catalog, id) = self.look_up_in_catalog(name, self.deadline()).await?;
-        let is_reserved = id.is_none() && catalog.is_reserved(name);
-        if is_reserved {
-            self.order(vec![Order::Unreserve(name.to_owned())]).await?;
-        }
-        Ok(is_reserved)
     }
 }

@@ -17,8 +17,10 @@ use super::{
 
 #[track_caller]
 fn assert_refused(outcome: Result<(), ClusterError>, text: &str) {
-    let is_refused = matches!(&outcome, Err(ClusterError::Refused(why)) if why.contains(text));
-    assert!(is_refused, "{outcome:?}");
+    match outcome {
+        Err(ClusterError::Refused(why)) => assert!(why.contains(text), "{why}"),
+        other => panic!("{other:?}"),
+    }
 }
 
 #[track_caller]
