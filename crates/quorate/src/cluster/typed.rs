@@ -137,6 +137,11 @@ fn places_of_hosts(driver: &Driver<Typed>) -> BTreeMap<NodeId, (String, Place)> 
     hosts.collect()
 }
 
+fn has_live_copy(health: &Health, log: LogId, host: NodeId) -> bool {
+    let copy = health.log_with_id(log).and_then(|log| log.copy_on(host));
+    copy.is_some_and(|copy| copy.standing == Standing::Live)
+}
+
 const fn presence_of(availability: &Availability, is_live: bool) -> Presence {
     match availability {
         Availability::Here if is_live => Presence::Live,
@@ -377,10 +382,7 @@ impl Program for Typed {
                     },
                     Some(history),
                 ) if keeper.serves(id) => {
-                    let own = health
-                        .log_with_id(id.log)
-                        .and_then(|log| log.copy_on(driver.id));
-                    let is_live = own.is_some_and(|copy| copy.standing == Standing::Live);
+                    let is_live = has_live_copy(&health, id.log, driver.id);
                     let availability = service.availability(id.log);
                     let presence = presence_of(availability, is_live);
                     if let Some(builds) = &factory.builds
