@@ -680,7 +680,8 @@ impl Words {
     }
 
     pub(crate) fn add(&mut self, flag: &str, value: Option<OsString>) {
-        self.flags.push((flag.to_owned(), value.into_iter().collect()));
+        self.flags
+            .push((flag.to_owned(), value.into_iter().collect()));
     }
 
     /// Replaces the last word that is no flag.

@@ -249,7 +249,8 @@ impl Program for Typed {
                 first: opening.first_version,
                 in_force: opening.named_version,
             };
-            let mut factory = constructors.factory(opening.name.clone(), root.clone(), &accepted.names);
+            let mut factory =
+                constructors.factory(opening.name.clone(), root.clone(), &accepted.names);
             factory.accepts_other_results = kind.is_some_and(|kind| {
                 accepted.has(&opening.kind, kind.version, constructors.build())
             });

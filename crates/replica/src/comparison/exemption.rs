@@ -14,7 +14,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Looks for that cause once for each difference between the members.
     pub(super) fn examine_difference(&mut self) {
         let comparison = &mut self.comparison;
-        let differs = comparison.digests.shows_difference() || comparison.replies.shows_difference();
+        let differs =
+            comparison.digests.shows_difference() || comparison.replies.shows_difference();
         let is_examinable = differs && self.condition.is_whole();
         let was_examined = core::mem::replace(&mut comparison.is_examined, is_examinable);
         if is_examinable && !was_examined {

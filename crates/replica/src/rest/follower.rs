@@ -36,7 +36,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         };
         let status = self.leading.status;
         // A leader tells no commit of entries that this follower has not stored, so asking is futile.
-        let is_stuck = status.durable < status.last && now.since(self.rest.active_at) >= STUCK_AFTER;
+        let is_stuck =
+            status.durable < status.last && now.since(self.rest.active_at) >= STUCK_AFTER;
         let awaits_commit = status.committed < status.last && !is_stuck;
         let has_work = has_work || status.durable < status.last;
         let mut due = word.arrived + PERIOD + SLACK + self.rest.vouched.lateness / 2;
