@@ -197,8 +197,8 @@ impl Cluster {
         let Some(archiver) = archiver.filter(|_| !may_be_unarchived) else {
             return Ok(self.try_to_archive(name).await);
         };
-        let archived = self.archive_last_writes(name, archiver.archive.patience());
-        archived.await.map(|()| true).map_err(|why| {
+        let upload = self.archive_last_writes(name, archiver.archive.patience());
+        upload.await.map(|()| true).map_err(|why| {
             ClusterError::Refused(format!(
                 "the archive may lack the last writes of {name:?}, so nothing could bring them \
                  back: {why}. Try again later, or give them up with `DropOptions::unarchived`"

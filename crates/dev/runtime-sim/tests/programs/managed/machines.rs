@@ -42,6 +42,8 @@ fn a_machine_on_bytes_keeps_its_chunks_in_backups_and_learns_its_name() {
         };
         let stopped = Cluster::backup_stopped(&hosts.dir(4), "a", empty, file("b")).unwrap();
         assert_eq!(stopped.state.machine().name, "a");
+        // Otherwise it might only be cut off, and go on taking writes.
+        host.drain(NodeId(4)).await.unwrap();
         for name in ["a", "b"] {
             let restored = soon(host.restore_replacing::<Rows>(name, spec("raft"), file(name)));
             restored.await.unwrap();
