@@ -427,6 +427,8 @@ impl<S> Clone for Client<S> {
 impl<S> fmt::Debug for Client<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let session = self.members.retrying.session();
-        f.debug_struct("Client").field("session", &session).finish()
+        f.debug_struct("Client")
+            .field("session", &session)
+            .finish_non_exhaustive()
     }
 }

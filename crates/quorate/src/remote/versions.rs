@@ -173,7 +173,8 @@ impl<M: StateMachine> Codec<M> {
             codec => codec?,
         };
         let accepted = (codec.command)(command.slice_ref(value))?;
-        if std::ptr::eq(&accepted[..], value) {
+        // Most commands are accepted as they are, and need no copy.
+        if accepted.as_ptr_range() == value.as_ptr_range() {
             return Ok(command);
         }
         Ok(with_version(name, &accepted))
