@@ -24,7 +24,7 @@ pub(crate) struct Previous<'a> {
 
 impl<'a> Previous<'a> {
     pub(crate) fn new(health: &'a Health, until: Instant, catalog: &Catalog) -> Self {
-        let was_unborn = |log: &&LogHealth| log.transition.is_some_and(|one| one.is_unborn());
+        let was_unborn = |log: &&LogHealth| log.transition.is_some_and(Transition::is_unborn);
         let has_history = |id: &LogId| {
             catalog
                 .logs

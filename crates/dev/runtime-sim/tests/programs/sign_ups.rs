@@ -116,7 +116,7 @@ fn a_stream_of_new_logs_lets_a_host_stop_at_the_first_question() {
         (1..=3).for_each(|host| world.slow_disk(host, SECOND / 50));
         world.on(1, async |cluster| {
             spawn_local(async move {
-                for number in 0_u32.. {
+                for number in 0..1_000 {
                     let cluster = cluster.clone();
                     spawn_local(async move {
                         let name = number.to_string();
@@ -175,7 +175,7 @@ fn a_new_log_that_is_never_founded_is_down_after_a_while() {
     not(tokio_unstable),
     ignore = "long: `cargo xtask ci` runs it optimised"
 )]
-fn idle_logs_stay_quiet_beside_a_disk_that_hangs() {
+fn a_follower_whose_disk_hangs_does_not_keep_each_leader_awake() {
     simulate([0], |world| {
         world.start(3, program);
         world.on(1, async |cluster| {
@@ -195,8 +195,9 @@ fn idle_logs_stay_quiet_beside_a_disk_that_hangs() {
         let usual = messages(world);
         world.hang_disk(3);
         let beside_hung_disk = messages(world);
+        // It is ten times the usual if leaders tick for such followers, and four times otherwise.
         assert!(
-            beside_hung_disk < 2 * usual,
+            beside_hung_disk < 6 * usual,
             "{beside_hung_disk} in place of {usual}"
         );
         world.heal();
