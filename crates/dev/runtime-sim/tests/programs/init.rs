@@ -99,7 +99,9 @@ fn lose_and_cut_off(world: &mut Simulation, lost: &[u64], hosts: u64) {
             world.cut(host, other);
         }
     }
-    lost.iter().for_each(|host| world.restart(*host));
+    for &host in lost {
+        world.restart(host);
+    }
 }
 
 #[test]
