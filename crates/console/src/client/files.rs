@@ -48,16 +48,16 @@ impl Client<'_> {
             (None, self.stream(link, words, Some(file)).await?)
         };
         let upto = index.map_or_default(|index| format!(" up to index {index}"));
-        let line = if self.global.json {
+        let summary = if self.global.json {
             json!({ "log": name, "index": index, "bytes": bytes }).to_string()
         } else {
             with_marks(&format!("saved {name:?}{upto}, in {}", size(bytes)))
         };
         if is_output {
-            self.terminal.note(&line);
+            self.terminal.note(&summary);
             return Ok(());
         }
-        self.terminal.print(&format!("{line}\n"))
+        self.terminal.print(&format!("{summary}\n"))
     }
 
     /// Returns the last log index in the backup, and its size.

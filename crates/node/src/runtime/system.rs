@@ -35,11 +35,10 @@ pub fn random() -> u64 {
 /// Returns `true` within a simulation, where all has to follow from [`random`].
 #[doc(hidden)]
 pub fn is_simulated() -> bool {
-    #[cfg(feature = "simulation")]
-    if Process::current().is_some() {
-        return true;
+    cfg_select! {
+        feature = "simulation" => { Process::current().is_some() }
+        _ => { false }
     }
-    false
 }
 
 /// Returns the time in which the host was suspended while [`std::time::Instant`] stood still. Never
