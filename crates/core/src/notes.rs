@@ -95,15 +95,15 @@ mod tests {
         ] {
             let replies = digest(1);
             let notes = ReplayNotes { replies, state };
-            let noted = encode_record(&record, Some(notes));
+            let encoded = encode_record(&record, Some(notes));
             let numbers = (1..=words).chain([check]).flat_map(u64::to_le_bytes);
             let golden: Vec<_> = [3, 8 * (words as u8 + 1)]
                 .into_iter()
                 .chain(numbers)
                 .collect();
-            assert_eq!(noted.head[plain.head.len()..], golden);
-            assert_eq!(ReplayNotes::in_record(&noted.to_bytes()), Some(notes));
-            assert_eq!(decode(noted.to_bytes()), Ok(record.clone()));
+            assert_eq!(encoded.head[plain.head.len()..], golden);
+            assert_eq!(ReplayNotes::in_record(&encoded.to_bytes()), Some(notes));
+            assert_eq!(decode(encoded.to_bytes()), Ok(record.clone()));
         }
     }
 }

@@ -265,7 +265,7 @@ pub(crate) fn run(world: &mut Simulation, has_archive: bool) {
         found_with_weak_policy(world, &shared);
     }
     let of_client = Rc::clone(&shared);
-    let client = world.client(async move |config| of_client.client(config).await);
+    let client = world.client(async move |config| Box::pin(of_client.client(config)).await);
     shared.client.set(client);
 
     run_faults(world, &shared);

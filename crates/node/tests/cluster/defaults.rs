@@ -12,7 +12,7 @@ use crate::harness::{Cluster, Member, increment_surely, within};
 async fn start() -> Cluster {
     Cluster::start_tuned(3, |config, _| {
         config.repairs = NodeConfig::new(config.cluster, config.id, "").repairs;
-        config.client_listen = "0.0.0.0:1".to_owned();
+        "0.0.0.0:1".clone_into(&mut config.client_listen);
     })
     .await
 }
