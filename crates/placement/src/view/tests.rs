@@ -688,7 +688,7 @@ fn the_first_step_for_a_halt_fits_its_reason() {
 
 #[test]
 fn a_certificate_is_a_note_before_it_expires_and_then_forbids_a_stop() {
-    let day = Duration::from_secs(24 * 3600);
+    let day = Duration::from_hours(24);
     let cases = [
         (day * 15, None),
         (day * 14, Some(Level::Note)),
