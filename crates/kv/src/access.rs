@@ -1,4 +1,4 @@
-//! Who may connect to the two ports.
+//! Access control for the two ports.
 
 use std::path::{Path, PathBuf};
 

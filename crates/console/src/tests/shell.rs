@@ -1,4 +1,4 @@
-//! What a user of a shell expects: pipes, links, scripts, signals and the forms of settings.
+//! Tests of the console in a shell: pipes, links, scripts, signals and the forms of settings.
 
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt, symlink};

@@ -13,7 +13,7 @@ use crate::{MalformedSnapshot, SnapshotSource};
 /// Function that encodes a state behind its head.
 type Encode<T> = fn(Head, &T) -> Result<Chunks, EncodingError>;
 
-/// What precedes the state in a snapshot.
+/// Header that precedes the state in a snapshot.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Head {
     pub(super) version: u16,

@@ -1,4 +1,4 @@
-//! What the catalog remembers of the logs that were dropped.
+//! The catalog's record of the logs that were dropped.
 //!
 //! Programs make ids and fences from log indexes, and their receivers know a log only by its name.
 //! So a new log begins far above the indexes of all earlier logs with that name.

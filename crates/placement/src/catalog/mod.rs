@@ -137,7 +137,7 @@ pub struct Catalog {
     pub(crate) reserved: Arc<BTreeSet<String>>,
     /// Versions of the kinds of state machine.
     pub(crate) versions: BTreeMap<String, Versions>,
-    /// What it remembers of the logs that were dropped.
+    /// Record of the logs that were dropped.
     pub(crate) drops: Arc<Drops>,
     /// Logs whose hosts have to erase their past.
     pub(crate) erasures: Erasures,

@@ -1,4 +1,4 @@
-//! Who may connect to the two ports of a host.
+//! Access control for the two ports of a host.
 
 use quorate_node::{HostError, StartError};
 use quorate_transport::{BindError, Network};

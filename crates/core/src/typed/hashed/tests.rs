@@ -17,7 +17,7 @@ const AT: ApplyContext = ApplyContext {
     time: Timestamp(0),
 };
 
-/// What a command or a state may be.
+/// Bounds of a command or a state.
 trait Value: Clone + Serialize + DeserializeOwned + Send + 'static {}
 
 impl<T: Clone + Serialize + DeserializeOwned + Send + 'static> Value for T {}

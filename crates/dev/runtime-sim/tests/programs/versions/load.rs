@@ -18,7 +18,7 @@ thread_local! {
     static VOTES: RefCell<BTreeMap<u64, i64>> = RefCell::default();
 }
 
-/// What the service needs to know of a version.
+/// One version of the machine, as the service uses it.
 trait Board: Queryable<Query = u64, Answer = <Self as TypedStateMachine>::Reply> {
     fn raise(card: u64) -> Self::Command;
     fn points_and_votes(tally: Self::Answer) -> (i64, i64);
