@@ -9,7 +9,7 @@ use std::sync::Arc;
 use quorate_core::Position;
 use serde::{Deserialize, Serialize};
 
-use super::order::Checked;
+use super::apply::Checked;
 use super::{Catalog, Log, LogId};
 use crate::report::hash_name;
 

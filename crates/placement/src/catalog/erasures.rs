@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_core::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::order::Checked;
+use super::apply::Checked;
 use super::{Catalog, LogId};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,6 +3,7 @@
 //! It is the only opinion on who has what. Its types are stored in snapshots and commands, so their
 //! fields and variants never change. `stored.rs` stores the fields that later versions add.
 
+mod apply;
 mod copies;
 mod drops;
 mod erasures;

@@ -15,7 +15,7 @@ use quorate_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::order::Checked;
+use super::apply::Checked;
 use super::{Catalog, Change, ChangeState, Log, LogId, ReadCopies};
 
 /// Rounds of epochs between two generations. Primary-backup counts the starts of a primary in the

@@ -6,7 +6,7 @@
 use quorate_core::{Durability, NodeId, Policy};
 use serde::{Deserialize, Serialize};
 
-use super::order::{Checked, check_name};
+use super::apply::{Checked, check_name};
 use super::{Catalog, HostState, LogId, sorted};
 
 /// Copies without a vote that a log should have beside its voters, up to 16. Default: none.

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::order::Checked;
+use super::apply::Checked;
 use super::{Catalog, LogId};
 use crate::view::Cause;
 

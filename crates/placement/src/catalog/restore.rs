@@ -5,7 +5,7 @@
 
 use quorate_core::NodeId;
 
-use super::order::Checked;
+use super::apply::Checked;
 use super::{Catalog, HostState, Log, LogId, LogSpec, Order};
 
 /// End of the name of a log that is restored to replace another.

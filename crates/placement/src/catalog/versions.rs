@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::order::Checked;
+use super::apply::Checked;
 use super::{Catalog, LogId};
 
 /// Versions of one kind. Both are zero until a program has asked for one.
