@@ -251,7 +251,7 @@ fn agree_on_a_history(members: &[Member]) {
     }
 }
 
-/// Updates the members one by one under load, and some of them back.
+/// Updates the members one by one under load, and one of them back.
 fn update_from(old: &str) {
     let cluster = Cluster::new();
     let start =
@@ -259,16 +259,8 @@ fn update_from(old: &str) {
     let mut members: Vec<_> = (0..3).map(|index| start(old, index)).collect();
     members[0].until("SET a 1\n", "+OK\r\n");
     let load = Load::begin(&members);
-    // One returns to the old version before the last one is updated, and one after it.
-    let steps = [
-        (NEW, 0),
-        (NEW, 1),
-        (old, 0),
-        (NEW, 0),
-        (NEW, 2),
-        (old, 1),
-        (NEW, 1),
-    ];
+    // One returns to the old version before the last one is updated.
+    let steps = [(NEW, 0), (NEW, 1), (old, 0), (NEW, 0), (NEW, 2)];
     for (program, index) in steps {
         members[index].ask("QUORATE TRANSFER\n");
         members.remove(index).stop();

@@ -5,23 +5,34 @@
 #[allow(dead_code, reason = "it is only checked here, and `build` compiles it")]
 mod program;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::LazyLock;
 
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 use tokio::net::TcpSocket;
 
 /// Commit of 0.1.5.
 const LAST_RELEASE: &str = "a0a60e87";
-/// Names of the logs, and their first policies. The first three keep theirs.
-const LOGS: [(&str, &str); 4] = [
+/// Names of the logs, and their first policies. Only the last one gets another.
+const LOGS: [(&str, &str); 5] = [
     ("raft", "raft"),
     ("paxos", "paxos"),
     ("primary-backup", "primary-backup/push/quorum"),
+    ("compared", "raft"),
     ("changing", "raft"),
 ];
+
+/// The programs of the last release and of this source.
+static PROGRAMS: LazyLock<[PathBuf; 2]> = LazyLock::new(|| {
+    let programs = [build(Some(LAST_RELEASE)), build(None)];
+    let [old, new] = programs.each_ref().map(|path| fs::read(path).unwrap());
+    assert!(old != new, "the builds got mixed up");
+    programs
+});
 
 fn run(command: &mut Command) {
     assert!(command.status().unwrap().success(), "{command:?}");
@@ -42,6 +53,7 @@ fn build(commit: Option<&str>) -> PathBuf {
     }
     let package = dir.join("library").join(commit.unwrap_or("new"));
     fs::create_dir_all(&package).unwrap();
+    let features = if commit.is_some() { "[]" } else { "['tls']" };
     let manifest = format!(
         r#"
         [package]
@@ -52,10 +64,15 @@ fn build(commit: Option<&str>) -> PathBuf {
         name = "program"
         path = '{root}/crates/quorate/tests/upgrade/program.rs'
 
+        [features]
+        default = {features}
+        tls = ["quorate/tls"]
+
         [dependencies]
         quorate.path = '{source}/crates/quorate'
         serde = {{ version = "1", features = ["derive"] }}
         tokio = {{ version = "1", features = ["rt-multi-thread", "time"] }}
+        tracing-subscriber = "0.3"
 
         [profile.dev]
         codegen-units = 1
@@ -131,6 +148,10 @@ impl Process {
         }
     }
 
+    fn assert_no_alarm(&mut self) {
+        assert_eq!(self.ask("has-alarmed"), "false", "see the error above");
+    }
+
     fn end_writing(&mut self) -> [Acknowledged; LOGS.len()] {
         LOGS.map(|(log, _)| Acknowledged {
             log,
@@ -154,6 +175,8 @@ struct Deployment {
     acknowledged: Vec<Acknowledged>,
     for_hosts: [String; 3],
     for_clients: [String; 3],
+    /// Environment of the processes that start from now on.
+    variables: BTreeMap<&'static str, String>,
     dir: TempDir,
 }
 
@@ -164,6 +187,7 @@ impl Deployment {
             acknowledged: Vec::new(),
             for_hosts: [(); 3].map(|()| reserved_address()),
             for_clients: [(); 3].map(|()| reserved_address()),
+            variables: BTreeMap::new(),
             dir: tempfile::tempdir().unwrap(),
         };
         this.processes = (1..=3).map(|id| this.start_host(id, program)).collect();
@@ -177,16 +201,25 @@ impl Deployment {
 
     fn start_host(&self, id: usize, program: &Path) -> Process {
         let mut command = Command::new(program);
+        command.envs(&self.variables);
         command.args(&self.for_hosts).arg(id.to_string());
         command.arg(self.dir.path().join(id.to_string()));
         Process::start(command.arg(&self.for_clients[id - 1]))
     }
 
     fn add_client(&mut self, program: &Path) {
-        let mut client = Process::start(Command::new(program).args(&self.for_clients));
+        let mut command = Command::new(program);
+        let mut client = Process::start(command.envs(&self.variables).args(&self.for_clients));
         client.begin_writing();
         self.processes.push(client);
         self.await_writes();
+    }
+
+    fn end_clients(&mut self) {
+        for mut client in self.processes.drain(3..) {
+            self.acknowledged.extend(client.end_writing());
+            client.assert_no_alarm();
+        }
     }
 
     fn await_writes(&mut self) {
@@ -200,6 +233,7 @@ impl Deployment {
         let mut former = self.processes.remove(id - 1);
         self.acknowledged.extend(former.end_writing());
         former.ask("stop");
+        former.assert_no_alarm();
         drop(former);
         // The two others serve alone, and the host has something to catch up on.
         self.await_writes();
@@ -218,7 +252,7 @@ impl Deployment {
     }
 
     /// Ends the load, and checks through every process that each command has counted once.
-    fn check(mut self) {
+    fn check(&mut self) {
         for process in &mut self.processes {
             self.acknowledged.extend(process.end_writing());
         }
@@ -228,6 +262,7 @@ impl Deployment {
                 assert_eq!(applied, count.to_string(), "writer {writer} of {log}");
             }
         }
+        self.processes.iter_mut().for_each(Process::assert_no_alarm);
         let total: u64 = self
             .acknowledged
             .iter()
@@ -240,24 +275,64 @@ impl Deployment {
 #[test]
 #[ignore = "builds an old version: cargo xtask upgrade"]
 fn hosts_are_updated_from_the_last_release() {
-    let new = build(None);
-    let old = build(Some(LAST_RELEASE));
-    assert!(
-        fs::read(&old).unwrap() != fs::read(&new).unwrap(),
-        "the builds got mixed up"
-    );
-    let mut deployment = Deployment::found(&old);
-    deployment.add_client(&old);
-    deployment.add_client(&new);
-    deployment.install(1, &new);
+    let [old, new] = &*PROGRAMS;
+    let mut deployment = Deployment::found(old);
+    deployment.add_client(old);
+    deployment.add_client(new);
+    // Host 1 goes on from snapshots of the release, and the others replay all its commands.
+    deployment.processes[0].ask("rewrite-snapshots");
+    deployment.install(1, new);
     deployment.set_policy(1, "paxos");
-    deployment.install(2, &new);
+    deployment.install(2, new);
     deployment.set_policy(3, "primary-backup/push/quorum");
-    // It finds files, seals and sessions that the new version has written.
-    deployment.install(1, &old);
-    deployment.install(1, &new);
-    deployment.install(3, &new);
-    deployment.add_client(&old);
+    // It finds snapshots, seals and sessions that the new version has written.
+    deployment.processes[0].ask("rewrite-snapshots");
+    deployment.install(1, old);
+    deployment.install(1, new);
+    deployment.install(3, new);
+    deployment.processes[0].ask("await-upgrade");
+    deployment.add_client(old);
     deployment.set_policy(2, "raft/pull");
+    // Each start now checks its replay: one across the update, and one from snapshots with hashes.
+    deployment.install(2, new);
+    deployment.processes[2].ask("rewrite-snapshots");
+    deployment.install(3, new);
     deployment.check();
+    // The silence so far means something only if the copies are compared by now.
+    println!("the copies of a log are made to differ");
+    deployment.processes[0].ask("make-copies-differ raft");
+    deployment.processes[0].ask("await-finding state_disputed");
+}
+
+#[test]
+#[ignore = "builds an old version: cargo xtask upgrade"]
+fn two_restarts_from_the_last_release_give_hosts_a_secret() {
+    let [old, new] = &*PROGRAMS;
+    // No other user can read these files.
+    let files = [(); 2].map(|()| NamedTempFile::new().unwrap());
+    let [secret, key] = files
+        .each_ref()
+        .map(|file| file.path().display().to_string());
+    let mut deployment = Deployment::found(old);
+    deployment.add_client(old);
+    deployment.add_client(new);
+    deployment.processes[4].ask(&format!("make-secret {secret} {key}"));
+
+    deployment.variables.insert("SECRET", secret);
+    deployment.variables.insert("INSECURE", "true".to_owned());
+    (1..=3).for_each(|id| deployment.install(id, new));
+
+    deployment.end_clients();
+    deployment.variables.insert("KEY", key);
+    deployment.add_client(new);
+
+    deployment.variables.remove("INSECURE");
+    (1..=3).for_each(|id| deployment.install(id, new));
+    deployment.check();
+
+    println!("host 3 comes back without the secret");
+    deployment.processes.remove(2).ask("stop");
+    deployment.variables.clear();
+    let _outsider = deployment.start_host(3, new);
+    deployment.processes[0].ask("await-finding refusal");
 }
