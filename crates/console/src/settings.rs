@@ -46,6 +46,9 @@ pub(crate) struct Settings {
     /// Lets empty hosts with the same name join. It is no secret
     #[arg(long, env = "QUORATE_CLUSTER_NAME", value_name = "NAME")]
     cluster_name: Option<String>,
+    /// Founds a cluster only at the command `init`, also on loopback without a secret
+    #[arg(long, env = "QUORATE_JOIN_ONLY")]
+    join_only: bool,
     /// Joins on an empty directory although this id was removed
     #[arg(long, env = "QUORATE_REUSE_ID")]
     reuse_id: bool,
@@ -145,6 +148,11 @@ impl Settings {
             config,
             self.cluster_name.clone(),
             ClusterConfig::cluster_name,
+        );
+        config = set(
+            config,
+            self.join_only.then_some(true),
+            ClusterConfig::join_only,
         );
         config = set(
             config,

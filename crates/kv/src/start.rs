@@ -30,7 +30,8 @@ pub(crate) async fn start(
 ) -> Result<(Host, Node<KvStore>), End> {
     let mut config = HostConfig::from(settings.node.clone())
         .learns_cluster(options.cluster.is_none())
-        .has_seeds(cluster.manages);
+        .has_seeds(cluster.manages)
+        .join_only(cluster.awaits_init);
     if settings.server.allow_faults {
         config = config.delay_syncs(disk.clone());
     }

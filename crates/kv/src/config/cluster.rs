@@ -105,7 +105,7 @@ impl ProcessOptions {
         let options = ClusterOptions {
             seeds: node.peers.clone(),
             joins: !settings.founding.learners.is_empty(),
-            awaits_init: node.awaits_init(),
+            awaits_init: node.awaits_init() || self.join_only.unwrap_or(false),
             reuses_id: self.reuse_id.unwrap_or(false),
             manages: self.seeds.is_some(),
             is_redis_cluster: self.redis_cluster.unwrap_or(false),

@@ -189,6 +189,9 @@ pub struct ProcessOptions {
     /// from which it reaches the seeds
     #[arg(long, env = "QUORATE_SEEDS", value_name = "ID=HOST:PORT,…")]
     pub seeds: Option<String>,
+    /// Found a cluster only at `quorate-kv init`, also on loopback without a secret [default: false]
+    #[arg(long, env = "QUORATE_JOIN_ONLY", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    pub join_only: Option<bool>,
     /// Join with an empty directory although this id was removed, as a new host would. On its old
     /// directory, a removed host still ends with exit code 77 [default: false]
     #[arg(long, env = "QUORATE_REUSE_ID", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
@@ -286,6 +289,7 @@ impl ProcessOptions {
                 max_memory: self.max_memory.or(other.max_memory),
                 announce_addr: self.announce_addr.or(other.announce_addr),
                 seeds: self.seeds.or(other.seeds),
+                join_only: self.join_only.or(other.join_only),
                 reuse_id: self.reuse_id.or(other.reuse_id),
                 zone: self.zone.or(other.zone),
                 cluster_name: self.cluster_name.or(other.cluster_name),
@@ -309,6 +313,7 @@ impl ProcessOptions {
             max_memory: take(&mut table, "max-memory")?,
             announce_addr: take(&mut table, "announce-addr")?,
             seeds: take(&mut table, "seeds")?,
+            join_only: take(&mut table, "join-only")?,
             reuse_id: take(&mut table, "reuse-id")?,
             zone: take(&mut table, "zone")?,
             cluster_name: take(&mut table, "cluster-name")?,

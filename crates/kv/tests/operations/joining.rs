@@ -127,10 +127,20 @@ fn a_removed_id_is_reused_only_by_an_empty_directory() {
 #[test]
 #[ignore = "long: `cargo xtask long-tests` runs it"]
 fn a_seed_off_loopback_waits_for_init_also_after_it_has_lost_its_disk() {
+    // Nobody dials the address of a sole seed.
+    assert_waits_for_init(&["--seeds", "1=db.invalid:1"]);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
+fn a_seed_that_only_joins_waits_for_init_on_loopback() {
+    assert_waits_for_init(&["--seeds", "1=127.0.0.1:1", "--join-only"]);
+}
+
+fn assert_waits_for_init(flags: &[&str]) {
     let mut hosts = Cluster::new();
     for _ in 0..2 {
-        // Nobody dials the address of a sole seed.
-        hosts.run(1, &["--seeds", "1=db.invalid:1"]);
+        hosts.run(1, flags);
         let client = hosts.host(1).client.clone();
         let advice = "found it with `quorate-kv init`";
         assert!(hosts.field(1, "waits_for").contains(advice));

@@ -26,6 +26,7 @@ pub struct HostConfig {
     pub node: NodeConfig,
     pub(crate) learns_cluster: bool,
     pub(crate) has_seeds: bool,
+    pub(crate) only_joins: bool,
     pub(crate) sync_delay: Option<SyncDelay>,
     /// Takes the place of the directory, for the first log.
     pub(crate) disk: Option<AnyDisk>,
@@ -45,6 +46,7 @@ impl HostConfig {
             node,
             learns_cluster: false,
             has_seeds: false,
+            only_joins: false,
             sync_delay: None,
             disk: None,
             dialer: None,
@@ -88,6 +90,13 @@ impl HostConfig {
     /// Default: `false`.
     pub const fn has_seeds(mut self, has_seeds: bool) -> Self {
         self.has_seeds = has_seeds;
+        self
+    }
+
+    /// Lets an empty [first log](Host::FIRST_LOG) wait for its cluster or for
+    /// [`Node::init`](crate::Node::init) on loopback, too. Default: `false`.
+    pub const fn join_only(mut self, only_joins: bool) -> Self {
+        self.only_joins = only_joins;
         self
     }
 

@@ -39,6 +39,7 @@ pub(super) struct Root {
     pub(super) disk: Option<AnyDisk>,
     pub(super) settings: Settings,
     has_seeds: bool,
+    only_joins: bool,
     /// Limit for the snapshots of all logs of the host.
     pub(super) bandwidth: Option<Arc<Bandwidth>>,
     /// Set once the directory has named logs, or is about to.
@@ -70,6 +71,7 @@ impl Root {
                 disk,
                 settings,
                 has_seeds: config.has_seeds,
+                only_joins: config.only_joins,
                 bandwidth: Bandwidth::new(node.replica.snapshot_bytes_per_second),
                 has_named: Arc::default(),
             })
@@ -87,6 +89,8 @@ impl Root {
         let mut settings = config.settings();
         settings.learns_cluster = self.settings.learns_cluster;
         settings.has_seeds = self.has_seeds;
+        settings.awaits_init |= self.only_joins;
+        settings.listens |= self.only_joins;
         LogParts {
             reserve: LastReserve::Absent,
             free_space: Measurement::default(),

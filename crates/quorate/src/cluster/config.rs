@@ -218,6 +218,14 @@ impl ClusterConfig {
         self
     }
 
+    /// Keeps an empty seed on loopback from founding a cluster by itself. It then waits for its
+    /// cluster or for [`Cluster::init`](crate::Cluster::init), as other seeds always do.
+    /// Default: `false`.
+    pub const fn join_only(mut self, only_joins: bool) -> Self {
+        self.settings.awaits_init = only_joins;
+        self
+    }
+
     /// Lets an empty host join although its id was removed, once no log lists that id. It needs
     /// what any new host needs. A removed host on its old directory still ends. Default: `false`.
     pub const fn reuse_id(mut self, reuses: bool) -> Self {
@@ -327,7 +335,7 @@ impl ClusterConfig {
         }
         let address = listen(&record.client_address);
         self.host.node.client_listen.clone_from(&address);
-        self.settings.awaits_init = self.awaits_init.unwrap_or(self.host.node.awaits_init());
+        self.settings.awaits_init |= self.awaits_init.unwrap_or(self.host.node.awaits_init());
         let bound = bind_again(&address, former_port).await;
         let (port, listener) = bound.map_err(|source| {
             StartError::Bind(quorate_transport::BindError::Listen { address, source })

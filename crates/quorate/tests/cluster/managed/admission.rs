@@ -1,4 +1,4 @@
-//! Hosts that are admitted or refused for their certificates.
+//! Hosts that are admitted or refused for their certificates, or that only join.
 
 use std::net::Ipv4Addr;
 
@@ -77,6 +77,22 @@ async fn both_sides_name_a_host_that_is_refused_for_its_certificate() {
     hosts.stop_host(3).await;
     let config = hosts.config(3).tls(ours.clone(), &ours.cert);
     hosts.start_with(config.unwrap()).await;
+    hosts.until(1, is_whole).await;
+    hosts.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
+async fn seeds_that_only_join_wait_for_init_on_loopback() {
+    let mut hosts = Hosts::new(3);
+    for id in 1..=3 {
+        hosts.start_with(hosts.config(id).join_only(true)).await;
+    }
+    let asks_for_init = |problem: &String| problem.contains("`Cluster::init`");
+    hosts
+        .until(1, |health| health.problems.iter().any(asks_for_init))
+        .await;
+    hosts[1].init().await.unwrap();
     hosts.until(1, is_whole).await;
     hosts.stop().await;
 }
