@@ -1,8 +1,10 @@
 # Pod jobq-N is host N + 1. The console is `kubectl exec -it jobq-0 -- jobq status`.
 #
-# Make the secret, and apply this file. Once the first three pods run, found the cluster. Do that
-# only on its first day.
+# Make the secret, name the archive, and apply this file. Once the first three pods run, found the
+# cluster. Do that only on its first day. The file archive.env has QUORATE_ARCHIVE=s3://BUCKET, and
+# the AWS_ variables for that bucket.
 #   docker run --rm jobq secret | kubectl create secret generic jobq --from-file=secret=/dev/stdin
+#   kubectl create secret generic jobq-archive --from-env-file=archive.env
 #   kubectl apply -f kubernetes.yaml
 #   kubectl exec jobq-0 -- jobq init
 #

@@ -43,13 +43,8 @@ fn exposed(flag: &str, address: &str, advice: &'static str) -> End {
 #[derive(Clone)]
 pub(crate) struct Logins {
     pub(crate) users: Users,
-    source: Source,
-}
-
-#[derive(Clone)]
-enum Source {
-    Users(PathBuf),
-    Secret(PathBuf),
+    /// File of `--users`. `None` for the secret, which follows its file by itself.
+    file: Option<PathBuf>,
 }
 
 /// Returns the logins, if clients need one. Fails if the port would let other machines in unasked.
@@ -60,39 +55,22 @@ pub(crate) fn logins(
 ) -> Result<Option<Logins>, End> {
     let address = &settings.client_addr;
     if let Some(file) = &options.member.users {
-        return Source::Users(file.clone()).open().map(Some);
+        return Ok(Some(Logins {
+            users: read_users(file)?,
+            file: Some(file.clone()),
+        }));
     } else if tls.is_some_and(ForClients::verifies_clients) || !is_exposed(address) {
         return Ok(None);
     }
-    let source = options.secret.clone().map(Source::Secret);
-    let logins = source.map(Source::open).transpose()?;
+    let mut users = options.secret.as_deref().map(secret::users).transpose()?;
     if options.insecure.unwrap_or(false) {
         let risk = "insecure: whoever reaches this port can read and change all data";
         tracing::warn!(address, "{risk}");
-        return Ok(logins.map(|Logins { users, source }| Logins {
-            users: users.optional(),
-            source,
-        }));
-    } else if logins.is_none() {
+        users = users.map(Users::optional);
+    } else if users.is_none() {
         return Err(exposed("--client-addr", address, CLIENTS_ADVICE));
     }
-    Ok(logins)
-}
-
-impl Source {
-    fn open(self) -> Result<Logins, End> {
-        Ok(Logins {
-            users: self.read()?,
-            source: self,
-        })
-    }
-
-    fn read(&self) -> Result<Users, End> {
-        match self {
-            Self::Users(file) => read_users(file),
-            Self::Secret(file) => Ok(Users::of_secret(&secret::passwords(file)?)),
-        }
-    }
+    Ok(users.map(|users| Logins { users, file: None }))
 }
 
 fn read_users(path: &Path) -> Result<Users, End> {
@@ -110,17 +88,18 @@ fn read_users(path: &Path) -> Result<Users, End> {
     Ok(users)
 }
 
-fn reload(logins: &Logins) -> Result<(), End> {
-    logins.users.replace(&logins.source.read()?);
-    Ok(())
+/// Returns `None` if there is no file of users.
+fn reload(logins: &Logins) -> Option<Result<(), End>> {
+    let read = read_users(logins.file.as_deref()?);
+    Some(read.map(|users| logins.users.replace(&users)))
 }
 
-/// Reads the file of the `logins` again at each SIGHUP, which no longer ends the process. TLS needs
-/// no signal: each handshake looks whether its files have changed.
+/// Reads the file of the `logins` again at each SIGHUP, which no longer ends the process. The secret
+/// and certificates need no signal: each use looks whether their files have changed.
 pub(crate) fn reload_on_hangup(mut hangups: Signal, logins: Option<Logins>) {
     spawn(async move {
         while hangups.recv().await.is_some() {
-            match logins.as_ref().map(reload) {
+            match logins.as_ref().and_then(reload) {
                 None => tracing::info!("SIGHUP: there are no --users to read again"),
                 Some(Ok(())) => tracing::info!("SIGHUP: the users were read again"),
                 Some(Err(End { why, .. })) => tracing::error!(why, "SIGHUP: the former users stay"),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use quorate_kv::config::{ConfigError, Options};
 use quorate_kv::server::Server;
+use quorate_node::embedded::Certificates;
 use quorate_transport::{Network, PeerTls, ServerTls, TlsError, TlsFiles, client_config};
 use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
@@ -101,27 +102,24 @@ fn is_for_host(file: &Path, host: &str) -> Option<bool> {
 
 /// Certificates that both ports use.
 #[derive(Clone)]
-#[cfg_attr(
-    not(feature = "metrics"),
-    allow(dead_code, reason = "only the metrics ask")
-)]
-pub(crate) struct InUse {
-    clients: Option<ServerTls>,
-    network: Network,
-}
+pub(crate) struct InUse(Certificates);
 
 impl InUse {
     pub(crate) fn new(clients: Option<&ForClients>, network: &Network) -> Self {
-        Self {
-            clients: clients.map(|tls| tls.0.clone()),
-            network: network.clone(),
-        }
+        let clients = clients.map(|tls| tls.0.clone());
+        Self(Certificates(network.clone(), clients))
+    }
+
+    /// Lets the health of `server` name a certificate that expires.
+    pub(crate) fn report_to(self, server: Server) -> Server {
+        server.with_certificate_expiry(self.0.watch())
     }
 
     /// Adds their expiries. Blocks on the disk.
     #[cfg(feature = "metrics")]
     pub(crate) fn write(&self, metrics: &mut quorate_placement::metrics::Metrics) {
-        quorate_node::monitor::write_certificates(metrics, &self.network, self.clients.as_ref());
+        let Certificates(members, clients) = &self.0;
+        quorate_node::monitor::write_certificates(metrics, members, clients.as_ref());
     }
 }
 

@@ -392,6 +392,7 @@ async fn serve(
         Some(logins) => server.with_users(logins.users),
         None => server,
     };
+    let server = InUse::new(surroundings.tls.as_ref(), &settings.node.network).report_to(server);
     let server = match surroundings.tls {
         Some(tls) => tls.protect(server),
         None => server,

@@ -52,6 +52,11 @@ impl InUse {
         Self
     }
 
+    #[allow(clippy::unused_self, reason = "the other version has certificates")]
+    pub(crate) const fn report_to(self, server: Server) -> Server {
+        server
+    }
+
     #[cfg(feature = "metrics")]
     #[allow(clippy::unused_self, reason = "the other version has certificates")]
     pub(crate) const fn write(&self, _: &mut quorate_placement::metrics::Metrics) {}

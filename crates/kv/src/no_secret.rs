@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use quorate_kv::server::Users;
 use quorate_transport::Network;
 
 use crate::End;
@@ -11,7 +12,11 @@ pub(crate) fn network(_: &Path, _: bool) -> Result<Network, End> {
     Err(unsupported())
 }
 
-pub(crate) fn passwords(_: &Path) -> Result<Vec<String>, End> {
+pub(crate) fn users(_: &Path) -> Result<Users, End> {
+    Err(unsupported())
+}
+
+pub(crate) fn password(_: &Path) -> Result<String, End> {
     Err(unsupported())
 }
 

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use quorate_kv::server::Users;
 use quorate_transport::{Network, Secret};
 
 use crate::End;
@@ -15,15 +16,21 @@ pub(crate) fn network(file: &Path, is_optional: bool) -> Result<Network, End> {
     Ok(Network::from(&secret))
 }
 
-/// Returns the passwords that follow from the secrets in `file`. The first is the one to use.
-pub(crate) fn passwords(file: &Path) -> Result<Vec<String>, End> {
-    Ok(open(file)?.passwords())
+/// Returns the users whose passwords follow from the secrets that `file` has at their login.
+pub(crate) fn users(file: &Path) -> Result<Users, End> {
+    let secret = open(file)?;
+    Ok(Users::of_secret(move || secret.passwords()))
+}
+
+/// Returns the password with which a client logs in.
+pub(crate) fn password(file: &Path) -> Result<String, End> {
+    Ok(open(file)?.passwords().remove(0))
 }
 
 /// Returns a new secret, or the password of the one in `file`, once the output may take it.
 pub(crate) fn to_print(file: Option<&Path>) -> Result<String, End> {
     let line = match file {
-        Some(file) => passwords(file)?.remove(0),
+        Some(file) => password(file)?,
         None => Secret::generate(),
     };
     Secret::protect_output().map_err(|error| {

@@ -13,7 +13,8 @@ impl Session {
                 self.cluster().init().await
             }
         };
-        self.begin("found the cluster".to_owned(), founded).await?;
+        let what = "wait for all seeds, to found the cluster";
+        self.begin(what.to_owned(), founded).await?;
         self.done("the cluster is founded").await
     }
 

@@ -37,7 +37,10 @@ pub enum FoundingError {
     #[error("the founders have not agreed yet: look at `history` in the status")]
     Undecided,
     /// A founder does not answer, or is not empty, or names other founders.
-    #[error("founder {0} is missing: start it on an empty directory, with the same founders")]
+    #[error(
+        "founder {0} is missing: start it with its own id and the same founders and secret, and \
+         check its links. If it has data, the cluster exists, so keep its directory"
+    )]
     Missing(NodeId),
     /// The member has just started, and the members of an existing cluster may still call it.
     #[error("this member still listens for an existing cluster: try again in a few seconds")]

@@ -50,7 +50,7 @@ pub struct Options {
     #[arg(long, env = "QUORATE_REQUIRE_DATA", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub require_data: Option<bool>,
     /// Repair a member whose data is damaged, lost or wrong: set the data aside and get it from the other members. Until then it
-    /// has no vote. An empty member founds a cluster only together with all founders [default: true]
+    /// has no vote [default: true]
     #[arg(long, env = "QUORATE_REPAIR", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub repair: Option<bool>,
     /// Listen address for clients [default: 127.0.0.1, port 17000 + id]

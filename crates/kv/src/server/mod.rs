@@ -124,6 +124,7 @@ pub struct Server {
     memory_max: Option<u64>,
     split_memory: u64,
     announced: Option<AnnouncedAddress>,
+    certificate_valid_for: watch::Receiver<Option<Duration>>,
 }
 
 /// Host for the logs of shards, and the source of their configs.
@@ -178,6 +179,7 @@ impl Server {
             memory_max: None,
             split_memory: 0,
             announced: None,
+            certificate_valid_for: watch::channel(None).1,
         })
     }
 
@@ -289,6 +291,15 @@ impl Server {
         Self { tls, ..self }
     }
 
+    /// Gives the health the time until the first certificate of this host expires.
+    #[doc(hidden)]
+    pub fn with_certificate_expiry(self, valid_for: watch::Receiver<Option<Duration>>) -> Self {
+        Self {
+            certificate_valid_for: valid_for,
+            ..self
+        }
+    }
+
     /// Returns the address at which the server listens.
     ///
     /// # Errors
@@ -327,6 +338,7 @@ impl Server {
         let has_host = self.shards.is_some();
         let mut router = Router::new(first.id(), first, &self.config, has_host);
         router.announced = announced;
+        router.view.certificate_valid_for = self.certificate_valid_for.clone();
         let router = Arc::new(router);
         self.metrics.follow(&router);
         let (arrivals, arrived) = mpsc::channel(1);

@@ -41,7 +41,7 @@ impl Login {
         let tls = ToServer::open(self.tls_ca.as_deref(), self.tls_cert.zip(self.tls_key))?;
         let password = match (std::env::var("REDISCLI_AUTH"), &self.secret) {
             (Ok(password), _) => Some(password),
-            (Err(_), Some(file)) => Some(crate::secret::passwords(file)?.remove(0)),
+            (Err(_), Some(file)) => Some(crate::secret::password(file)?),
             (Err(_), None) => None,
         };
         Ok(Connector {
@@ -173,6 +173,10 @@ impl Client {
         encode(words, &mut request);
         self.send(&request)?;
         match self.answer()? {
+            BytesFrame::Error(error) if error.starts_with("NOAUTH") => {
+                let advice = "Set --secret FILE, or put the password into REDISCLI_AUTH";
+                Err(io::Error::other(format!("{} {advice}", printable(&error))))
+            }
             BytesFrame::Error(error) => Err(io::Error::other(printable(&error))),
             answer => Ok(answer),
         }

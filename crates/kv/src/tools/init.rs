@@ -10,8 +10,9 @@ use super::arguments::parse;
 use super::client::{Login, is_error};
 use crate::End;
 
-/// Time limit for the answer. The host waits for the other founders, and then for the founding.
-const ANSWER_MAX: Duration = Duration::from_secs(20);
+/// Time limit for the answer. The host waits for the other founders, for the founding, and for a
+/// leader.
+const ANSWER_MAX: Duration = Duration::from_secs(30);
 
 /// Found a new cluster. Run it once, when all hosts of --seeds or --peers run on empty directories.
 ///

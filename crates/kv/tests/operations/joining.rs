@@ -144,7 +144,11 @@ fn assert_waits_for_init(flags: &[&str]) {
         let client = hosts.host(1).client.clone();
         let advice = "found it with `quorate-kv init`";
         assert!(hosts.field(1, "waits_for").contains(advice));
-        until(|| hosts.ask(1, "GET n").contains(advice));
+        // The first request comes before the member counts as leaderless, and the second after.
+        for _ in 0..2 {
+            let refusal = hosts.ask(1, "GET n");
+            assert_eq!(refusal.matches(advice).count(), 1, "{refusal}");
+        }
 
         assert_eq!(succeed(&["init", &client]), "the cluster is founded\n");
         hosts.host(1).until("GET n\n", "$-1\r\n");
@@ -153,4 +157,17 @@ fn assert_waits_for_init(flags: &[&str]) {
         assert!(code == 1 && said.contains("its cluster exists"), "{said}");
         hosts.wipe(1);
     }
+}
+
+#[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
+fn a_write_right_after_init_succeeds() {
+    let mut hosts = Cluster::new();
+    let secret = crate::secret::new_secret(hosts.dir.path(), "secret");
+    for id in 1..=3 {
+        hosts.run_founder(id, &["--secret", &secret]);
+    }
+    until(|| hosts.ask(1, "GET n").contains("no leader for 2 s"));
+    assert_eq!(hosts.host(1).ask("QUORATE INIT\n"), "+OK\r\n");
+    assert_eq!(hosts.host(1).ask("SET n 1\n"), "+OK\r\n");
 }

@@ -80,6 +80,8 @@ fn clients_get_a_password_and_then_a_new_one_without_a_failed_login() {
     member.until(&format!("{old_login}EXISTS a\n"), "+OK\r\n:1\r\n");
     assert!(member.ask("EXISTS a\n").starts_with("-NOAUTH"));
     assert!(member.ask(&new_login).starts_with("-WRONGPASS"));
+    let (_, said) = refused(&mut command(NEW, &["status", &member.client]));
+    assert!(said.contains("Set --secret FILE"), "{said}");
     let backup = dir.path().join("backup");
     succeed(&[
         "backup",
@@ -90,12 +92,10 @@ fn clients_get_a_password_and_then_a_new_one_without_a_failed_login() {
     ]);
 
     write_private(secret.as_ref(), &format!("{new}{old}"));
-    member.signal("-HUP");
-    member.until(&new_login, "+OK\r\n");
+    assert_eq!(member.ask(&new_login), "+OK\r\n");
     assert_eq!(member.ask(&old_login), "+OK\r\n");
     write_private(secret.as_ref(), &new);
-    member.signal("-HUP");
-    crate::process::until(|| member.ask(&old_login).starts_with("-WRONGPASS"));
+    assert!(member.ask(&old_login).starts_with("-WRONGPASS"));
     assert_eq!(member.ask(&new_login), "+OK\r\n");
     member.stop();
 

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use quorate_fixtures::authority::Authority;
 use quorate_transport::{TlsFiles, client_config};
@@ -168,4 +168,34 @@ fn files_with_byte_order_marks_and_a_certificate_that_is_an_authority_are_served
     let refused = quorate_transport::PeerTls::open(files, ca.clone()).unwrap_err();
     assert!(refused.why.contains("CA:FALSE"), "{refused}");
     quorate_transport::PeerTls::open(authority.sign("member", |_| ()), ca).unwrap();
+}
+
+#[test]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
+fn the_status_names_a_certificate_that_expires_soon_until_it_is_replaced() {
+    let authority = Authority::new();
+    let issue = |days: u64| {
+        let end = UNIX_EPOCH.elapsed().unwrap() + Duration::from_hours(days * 24);
+        authority.sign("member", |params| {
+            params.not_after = date_time_ymd(1970, 1, 1) + end;
+        })
+    };
+    // A cluster with a catalog has another source for its health.
+    for founders in ["--peers", "--seeds"] {
+        let (mut cluster, files, ca) = (Cluster::new(), issue(3), authority.path());
+        let names = ["--peer-tls-cert", "--peer-tls-key", "--peer-tls-ca"];
+        let alone = cluster.peers(&[1]);
+        cluster.run(
+            1,
+            &[&flags(names, &files, &ca)[..], &[founders, &alone]].concat(),
+        );
+        let is_named = || {
+            let status = run(&["status", &cluster.host(1).client]);
+            String::from_utf8_lossy(&status.stdout).contains("expires within 3 day")
+        };
+        cluster.host(1).until("SET a 1\n", "+OK\r\n");
+        until(is_named);
+        issue(90);
+        until(|| !is_named());
+    }
 }

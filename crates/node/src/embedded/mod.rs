@@ -4,6 +4,8 @@
 //! for any `program.rs`: `Cluster`, or the key-value server, which keeps the catalog within a state
 //! of its own and need not compile the rest.
 
+#[cfg(feature = "tls")]
+mod certificates;
 pub mod copy;
 mod disk_check;
 pub mod driver;
@@ -13,6 +15,8 @@ pub mod folders;
 pub mod pieces;
 pub mod program;
 
+#[cfg(feature = "tls")]
+pub use self::certificates::Certificates;
 pub use self::copy::{OpenCopy, open_copy, state_of};
 pub use self::driver::{Asker, Driver};
 pub use self::end::ClusterEnd;

@@ -234,21 +234,3 @@ async fn a_journal_of_another_log_is_refused_with_the_record() {
     );
     assert_eq!(error.exit_code(), 65);
 }
-
-#[tokio::test]
-async fn a_member_whose_directory_is_gone_refuses_to_start_as_itself() {
-    let mut cluster = Cluster::start(3).await;
-    let victim = cluster.follower().await;
-    cluster.stop_member(victim).await;
-    std::fs::remove_dir_all(cluster.dir(victim)).unwrap();
-    let (mut config, raft) = cluster.configs(victim);
-    config.may_create = false;
-    let error = Node::start::<Raft>(config, raft, Counters::default)
-        .await
-        .unwrap_err();
-    assert!(
-        matches!(error, StartError::Journal(JournalError::Missing)),
-        "{error}"
-    );
-    cluster.stop().await;
-}

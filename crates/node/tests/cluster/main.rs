@@ -24,4 +24,5 @@ mod snapshots;
 mod stopping;
 mod together;
 mod typed_state;
+mod unrepaired;
 mod wiped;

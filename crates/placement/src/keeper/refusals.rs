@@ -74,7 +74,8 @@ impl Keeper {
             let [there, here] = [theirs.cluster, own.cluster].map(Option::unwrap_or_default);
             format!(
                 "no link to host {from}: its cluster has another history, {there:016x} and not \
-                 {here:016x}: correct the seeds, or start the wrong host on an empty directory"
+                 {here:016x}: correct the seeds, or move the directory of the wrong host aside. \
+                 Keep that directory, which may have the only copy of some writes"
             )
         };
         // A host with a confirmed catalog reports only to members, and sends calls to others.

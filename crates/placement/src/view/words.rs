@@ -331,7 +331,7 @@ table! {
     Self::AwaitsCatalog => "awaits_catalog", "its hosts wait for the catalog of their cluster",
         steps: [Step::SeeCatalog];
     Self::LacksCatalog(host) => "awaits_catalog", "host {host} does not have it yet",
-        by_hand: "if that lasts, open the page of a host that has it";
+        by_hand: "take the steps for host {host}, or open the page of a host that has it";
 
     Self::Drained(host) => "drained", "host {host} is drained";
     Self::Dead(host) => "dead", "host {host} is dead",
@@ -379,7 +379,7 @@ table! {
         steps: [Step::SeeCatalog];
     Self::AwaitsSeed { host, seed } => "empty_host",
         "host {host} is empty, and waits for seed {seed} to start with the same seeds",
-        steps: [Step::Start(only(*seed))];
+        by_hand: "start host {seed} with the same seeds and secret, or check its links";
     Self::AwaitsCall(host) => "empty_host",
         "host {host} is empty, and waits for a call from its cluster",
         by_hand: "if that lasts, check the seeds and the links of host {host}, and read the status of a seed";

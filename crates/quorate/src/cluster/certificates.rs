@@ -1,59 +1,30 @@
 //! The expiry of this host's certificates, for the health.
 
-use std::time::Duration;
-
-use quorate_node::embedded::Asker;
-use quorate_node::runtime::clock::unix_time;
-use quorate_node::runtime::tasks::spawn_blocking;
-use quorate_transport::{Network, ServerTls};
-use tokio::time::sleep;
+use quorate_node::embedded::{Asker, Certificates};
 
 use super::typed::Typed;
 
-/// Time between two looks at the files, which may have been replaced.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
-
-/// TLS of the port for hosts, and of that for clients.
-#[derive(Clone)]
-pub(super) struct Certificates(pub(super) Network, pub(super) Option<ServerTls>);
-
-impl Certificates {
-    /// Returns the time until the first one expires. Blocks on the disk.
-    ///
-    /// Authorities do not count, because no host checks their dates.
-    fn valid_for(&self) -> Option<Duration> {
-        let of_hosts = match &self.0 {
-            Network::Tls(tls) => tls.expiry().own,
-            _ => None,
-        };
-        let of_clients = self.1.as_ref().and_then(|tls| tls.expiry().own);
-        let first = of_hosts.into_iter().chain(of_clients).min()?;
-        Some(Duration::from_secs(first).saturating_sub(unix_time()))
-    }
-
-    /// Keeps the driver informed until it ends. Returns at once if nothing can expire.
-    pub(super) async fn watch(self, driver: Asker<Typed>) -> Option<()> {
-        if !matches!(self.0, Network::Tls(_)) && self.1.is_none() {
-            return None;
-        }
-        loop {
-            let this = self.clone();
-            let valid_for = spawn_blocking(move || this.valid_for()).await.ok()??;
-            let told =
-                driver.ask(move |driver| driver.program.certificate_valid_for = Some(valid_for));
-            told.await?;
-            sleep(LOOK_EVERY).await;
-        }
+/// Keeps the driver informed until it ends. Returns at once if nothing can expire.
+pub(super) async fn watch(certificates: Certificates, driver: Asker<Typed>) -> Option<()> {
+    let mut changes = certificates.watch();
+    loop {
+        changes.changed().await.ok()?;
+        let valid_for = *changes.borrow_and_update();
+        let told = driver.ask(move |driver| driver.program.certificate_valid_for = valid_for);
+        told.await?;
     }
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod tests {
-    use quorate_core::NodeId;
-    use quorate_transport::TlsFiles;
+    use std::time::Duration;
 
-    use super::*;
+    use quorate_core::NodeId;
+    use quorate_node::runtime::clock::unix_time;
+    use quorate_transport::TlsFiles;
+    use tokio::time::sleep;
+
     use crate::{Cluster, ClusterConfig};
 
     /// Writes a certificate for 127.0.0.1 that is its own authority.
@@ -83,7 +54,7 @@ mod tests {
         let until_named = async |is_named| {
             let note = "a certificate of host 1 expires within 3 day";
             while cluster.health().await.notes.concat().contains(note) != is_named {
-                sleep(LOOK_EVERY / 10).await;
+                sleep(Duration::from_millis(200)).await;
             }
         };
         let both = async {

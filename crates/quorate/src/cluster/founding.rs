@@ -82,8 +82,9 @@ impl Cluster {
                     _ if Instant::now() < until => {}
                     Founding::Missing(seed) if !is_ordered => {
                         return Err(ClusterError::Refused(format!(
-                            "seed {seed} is missing: start it on an empty directory, with the same \
-                             seeds, and check its links"
+                            "seed {seed} is missing: start it with its own id and the same seeds \
+                             and secret, and check its links. If it has data, the cluster exists, \
+                             so keep its directory"
                         )));
                     }
                     _ => return Err(self.timed_out(None).await),

@@ -80,7 +80,7 @@ impl Cluster {
             };
             let sample = HostSample::take(&self.0.host, form, &scope_of).await;
             #[cfg(feature = "tls")]
-            let super::certificates::Certificates(hosts, clients) = self.0.certificates.clone();
+            let quorate_node::embedded::Certificates(hosts, clients) = self.0.certificates.clone();
             let text = spawn_blocking(move || {
                 let mut metrics = Metrics::default();
                 metrics.health(&health, form);

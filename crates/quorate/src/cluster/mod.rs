@@ -111,7 +111,7 @@ struct Handle {
     front: Arc<Front>,
     logs: Arc<Logs>,
     #[cfg(feature = "tls")]
-    certificates: certificates::Certificates,
+    certificates: quorate_node::embedded::Certificates,
     transport: Transport,
     readiness: Readiness,
     #[cfg(feature = "archive")]
@@ -197,7 +197,10 @@ impl Cluster {
             timeouts,
             front,
             #[cfg(feature = "tls")]
-            certificates: certificates::Certificates(network.clone(), config.port.tls.clone()),
+            certificates: quorate_node::embedded::Certificates(
+                network.clone(),
+                config.port.tls.clone(),
+            ),
             logs: Logs::new(Hosts::new(
                 config.client,
                 Some((Arc::clone(&service), id, network)),
@@ -223,7 +226,10 @@ impl Cluster {
         end: watch::Sender<Option<ClusterEnd>>,
     ) -> Self {
         #[cfg(feature = "tls")]
-        spawn(handle.certificates.clone().watch(driver.asker()));
+        spawn(certificates::watch(
+            handle.certificates.clone(),
+            driver.asker(),
+        ));
         // A task of its own, so that the logs are also stopped after its panic.
         let running = spawn(run(driver, ports, stopping).in_current_span());
         let this = Self(Arc::new(handle));

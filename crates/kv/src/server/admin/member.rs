@@ -8,6 +8,7 @@ use quorate_node::tasks::spawn;
 use quorate_node::{Backup, FoundingError, Leadership, OrderError, Promoted};
 use quorate_transport::{LinkFault, TrafficDirection};
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::members::{MemberOrder, Ordered};
 use super::order::{DirectOrder, PromoteOrder};
@@ -18,6 +19,9 @@ use crate::server::shard::address::ClientAddress;
 use crate::server::shard::node::Backing;
 use crate::server::support::lock;
 use crate::store::KvSnapshot;
+
+/// Time for which a founding waits for its first leader.
+const FIRST_ELECTION_MAX: Duration = Duration::from_secs(5);
 
 /// Member that executes the requests of clients and operators.
 pub(crate) trait Member: Shard + Admin {}
@@ -48,7 +52,7 @@ pub(crate) trait Admin {
     /// Returns what the member waits for, while it has no history.
     fn why_empty(&self) -> Option<String>;
 
-    /// Founds the cluster with all its founders.
+    /// Founds the cluster with all its founders, and waits for its first leader.
     fn init(&self) -> impl Future<Output = Result<(), FoundingError>> + Send;
 
     /// Founds the cluster with a majority of its founders.
@@ -121,7 +125,13 @@ impl Admin for Backing {
     }
 
     async fn init(&self) -> Result<(), FoundingError> {
-        self.node.init().await
+        self.node.init().await?;
+        // The member has lacked a leader for long, so it would refuse the next request at once.
+        let mut leadership = self.node.leadership();
+        let is_led = leadership.wait_for(|known| known.leader.is_some());
+        // The cluster is founded even if no leader comes.
+        let _ = timeout(FIRST_ELECTION_MAX, is_led).await;
+        Ok(())
     }
 
     async fn found(&self) -> Result<(), FoundingError> {

@@ -6,7 +6,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex};
 
 use argon2::password_hash::phc::PasswordHash;
-use argon2::{Algorithm, Argon2, Params, PasswordHasher, PasswordVerifier, Version};
+use argon2::{Argon2, PasswordHasher, PasswordVerifier};
 use bytes::Bytes;
 use quorate_node::tasks::spawn_blocking;
 use tokio::sync::{OnceCell, Semaphore};
@@ -38,6 +38,18 @@ pub struct Users {
     permits: Arc<Semaphore>,
     /// `true` if a client that has not logged in counts as the default user.
     is_optional: bool,
+    /// Takes the place of the hashes.
+    of_secret: Option<SecretPasswords>,
+}
+
+/// Source of the passwords that follow from a secret, whose file may change at any time.
+#[derive(Clone)]
+struct SecretPasswords(Arc<dyn Fn() -> Vec<String> + Send + Sync>);
+
+impl fmt::Debug for SecretPasswords {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SecretPasswords")
+    }
 }
 
 #[derive(Debug)]
@@ -48,6 +60,17 @@ struct User {
     /// number of logins with the same password calculate the slow hash once.
     checks: Mutex<HashMap<u64, Arc<OnceCell<bool>>>>,
     key: RandomState,
+}
+
+impl User {
+    fn new(right: Right, hashes: &[&str]) -> Self {
+        Self {
+            right,
+            hashes: hashes.iter().map(ToString::to_string).collect(),
+            checks: Mutex::default(),
+            key: RandomState::new(),
+        }
+    }
 }
 
 /// Error for an invalid list of users.
@@ -94,30 +117,31 @@ impl Users {
             if hashes.iter().any(|hash| PasswordHash::new(hash).is_err()) {
                 return Err(invalid("the hash is none of `quorate-kv password`"));
             }
-            let user = User {
-                right,
-                hashes: hashes.iter().map(ToString::to_string).collect(),
-                checks: Mutex::default(),
-                key: RandomState::new(),
-            };
+            let user = User::new(right, hashes);
             if users.insert(name.to_owned(), Arc::new(user)).is_some() {
                 return Err(invalid("this name comes twice"));
             }
         }
-        Ok(Self {
-            by_name: Arc::new(Mutex::new(users)),
-            permits: Arc::new(Semaphore::new(CHECKS_MAX)),
-            is_optional: false,
-        })
+        Ok(Self::new(users))
     }
 
-    /// Returns the default user with all rights, and one or two `passwords` from a secret.
+    fn new(by_name: BTreeMap<String, Arc<User>>) -> Self {
+        Self {
+            by_name: Arc::new(Mutex::new(by_name)),
+            permits: Arc::new(Semaphore::new(CHECKS_MAX)),
+            is_optional: false,
+            of_secret: None,
+        }
+    }
+
+    /// Returns the default user with all rights. Each login asks for the present `passwords`.
     #[doc(hidden)]
-    pub fn of_secret(passwords: &[String]) -> Self {
-        // Nobody guesses 256 random bits, so a slow hash would only cost the server its time.
-        let hashes: Vec<_> = passwords.iter().map(|text| quick_hash(text)).collect();
-        let line = format!("{DEFAULT_USER} admin {}", hashes.join(" "));
-        Self::parse(&line).expect("a secret has one or two passwords")
+    pub fn of_secret(passwords: impl Fn() -> Vec<String> + Send + Sync + 'static) -> Self {
+        let user = Arc::new(User::new(Right::Admin, &[]));
+        Self {
+            of_secret: Some(SecretPasswords(Arc::new(passwords))),
+            ..Self::new([(DEFAULT_USER.to_owned(), user)].into())
+        }
     }
 
     /// Lets clients that have not logged in count as the default user.
@@ -156,7 +180,13 @@ impl Users {
         let Some(user) = lock(&self.by_name).get(name).cloned() else {
             return false;
         };
-        let seen = user.key.hash_one(password);
+        let seen = user.key.hash_one(&password[..]);
+        if let Some(SecretPasswords(passwords)) = &self.of_secret {
+            // Nobody guesses 256 random bits, so they need no slow hash. The keyed one comes first,
+            // so that the time of a refusal tells nothing about the right bytes.
+            let matches = |right: &[u8]| user.key.hash_one(right) == seen && right == &password[..];
+            return passwords().iter().any(|right| matches(right.as_bytes()));
+        }
         let check = Arc::clone(lock(&user.checks).entry(seen).or_default());
         let verify = async || {
             let permit = Arc::clone(&self.permits).acquire_owned().await;
@@ -183,18 +213,34 @@ pub fn hash_password(password: &[u8]) -> String {
         .to_string()
 }
 
-/// Returns a hash with the smallest memory and time.
-fn quick_hash(password: &str) -> String {
-    let params = Params::new(8, 1, 1, None).expect("these are the smallest");
-    let quick = Argon2::new(Algorithm::Argon2id, Version::V0x13, params);
-    let hash = quick.hash_password(password.as_bytes());
-    hash.expect("the system has random bytes").to_string()
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 mod tests {
+    use argon2::{Algorithm, Params, Version};
+
     use super::*;
+
+    /// Returns a hash with the smallest memory and time.
+    fn quick_hash(password: &str) -> String {
+        let params = Params::new(8, 1, 1, None).expect("these are the smallest");
+        let quick = Argon2::new(Algorithm::Argon2id, Version::V0x13, params);
+        let hash = quick.hash_password(password.as_bytes());
+        hash.expect("the system has random bytes").to_string()
+    }
+
+    #[tokio::test]
+    async fn each_login_goes_by_the_present_passwords_of_the_secret() {
+        let present = Arc::new(Mutex::new(vec!["old".to_owned(), "new".to_owned()]));
+        let source = Arc::clone(&present);
+        let users = Users::of_secret(move || lock(&source).clone());
+        let admits = async |name: &str, password: &'static str| {
+            users.check(name, &Bytes::from(password)).await
+        };
+        assert!(admits("default", "old").await && admits("default", "new").await);
+        assert!(!admits("default", "").await && !admits("ana", "new").await);
+        lock(&present).remove(0);
+        assert!(!admits("default", "old").await && admits("default", "new").await);
+    }
 
     #[tokio::test]
     async fn a_hash_of_an_earlier_release_still_lets_its_user_in() {

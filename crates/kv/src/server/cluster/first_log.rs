@@ -105,6 +105,7 @@ fn describe(router: &Router<Backing>, peers: Vec<Peer>, linked: Linked) -> First
     let mut state = state_of(node);
     state.peers = peers;
     state.copy.history = Some(history(node));
+    state.copy.certificate_valid_for = *router.view.certificate_valid_for.borrow();
     let refusals = node.refusals();
     let refusals = refusals.iter().map(|why| crate::config::with_flags(why));
     let outdated = linked.too_old.into_iter().map(too_old);

@@ -413,9 +413,13 @@ impl Program for Shards {
         let waits = sample.is_filling && map.catalog.serving().any(|(id, _)| id == log.route.id);
         sample.ungranted_since = waits.then(|| sample.ungranted_since.unwrap_or_else(Instant::now));
         state.awaits_catalog = sample.ungranted_since.map(|it| it.elapsed()) > Some(GRANT_PATIENCE);
-        if log.route.id == ShardId::FIRST && state.status.last == Position::ZERO {
-            // It has met its cluster, and is no member yet.
-            state.history = None;
+        if log.route.id == ShardId::FIRST {
+            state.copy.certificate_valid_for =
+                *self.host.router.view.certificate_valid_for.borrow();
+            if state.status.last == Position::ZERO {
+                // It has met its cluster, and is no member yet.
+                state.history = None;
+            }
         }
     }
 

@@ -312,6 +312,7 @@ impl<M: Member> Connection<M> {
             let cause = text.trim_start_matches("CLUSTERDOWN ");
             if stalls.iter().any(|word| cause.starts_with(word)) {
                 self.routing.add_outages(text);
+                self.add_why_empty(text);
             }
             if is_stalled && routes.any(|route| route.member.is_disk_full()) {
                 text.push_str(". This member has no room on disk");

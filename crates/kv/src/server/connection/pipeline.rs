@@ -322,16 +322,26 @@ impl<M: Member> Connection<M> {
         let mut refusal = self.routing.refusal(id, slot, mode.is_stopping);
         if let Answer::Error(text) = &mut refusal
             && !text.starts_with("MOVED")
-            && let Some(why) = self.routing.router.first.member.why_empty()
         {
-            // An error ends at its first line break.
-            *text = format!("{text}. This member has no vote: {why}").replace(['\r', '\n'], " ");
+            self.add_why_empty(text);
         }
         // Cluster clients need the connection for the other shards.
         if self.routing.is_cluster() {
             Step::Answer(refusal)
         } else {
             Step::Leaderless(refusal)
+        }
+    }
+
+    /// Adds to an error what this member waits for while it has no history, unless it says so.
+    pub(super) fn add_why_empty(&self, error: &mut String) {
+        const NO_VOTE: &str = ". This member has no vote: ";
+
+        if !error.contains(NO_VOTE)
+            && let Some(why) = self.routing.router.first.member.why_empty()
+        {
+            // An error ends at its first line break.
+            error.extend([NO_VOTE, &why.replace(['\r', '\n'], " ")]);
         }
     }
 

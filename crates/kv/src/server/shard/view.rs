@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use quorate_core::NodeId;
 use quorate_placement::{Health, Service, ServiceTracker};
@@ -21,6 +22,8 @@ pub(crate) struct SharedView {
     pub(crate) of_keeper: Mutex<Option<Arc<Health>>>,
     /// Stands in for the keeper's view.
     pub(crate) of_first_log: watch::Sender<Arc<Health>>,
+    /// Time until the first certificate of this host expires.
+    pub(crate) certificate_valid_for: watch::Receiver<Option<Duration>>,
     tracker: Mutex<ServiceTracker>,
     has_known_leader: AtomicBool,
 }
@@ -32,6 +35,7 @@ impl SharedView {
             began: Instant::now(),
             of_keeper: Mutex::default(),
             of_first_log: watch::Sender::default(),
+            certificate_valid_for: watch::channel(None).1,
             tracker: Mutex::new(ServiceTracker::new(own)),
             has_known_leader: AtomicBool::new(false),
         }

@@ -40,6 +40,16 @@ fn a_seed_founds_by_itself_only_if_it_may_and_its_archive_is_empty() {
 }
 
 #[test]
+fn a_seed_that_misses_another_tells_the_operator_to_start_that() {
+    let mut keeper = empty(|settings| {
+        settings.seeds.insert(NodeId(2), "b".to_owned());
+    });
+    assert!(!opens_catalog(&mut keeper, 60, &Local::default()));
+    let why = keeper.why_empty().expect("it is empty");
+    assert!(why.contains("start host 2 with the same seeds"), "{why}");
+}
+
+#[test]
 fn an_order_to_found_counts_only_from_a_seed_for_this_run_and_for_a_moment() {
     for (from, run, seconds, counts) in [
         (1, 1, 61, true),
