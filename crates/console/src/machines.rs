@@ -43,11 +43,6 @@ pub(crate) trait Format<S: ClusterMachine>: 'static {
     async fn execute(_: Client<S>, _text: &str, _is_json: bool) -> Result<String> {
         Err(has_own_encoding())
     }
-
-    /// Removes deleted data that the state itself still holds.
-    async fn vacuum(_: Client<S>) -> Result {
-        Ok(())
-    }
 }
 
 fn has_own_encoding() -> Failure {
@@ -113,7 +108,6 @@ pub(crate) trait Machine: Send + Sync {
     fn show(&self, backup: &Path, kind: &str, output: &mut dyn Write, is_json: bool) -> Result;
     async fn create(&self, log: Present<'_>, spec: LogSpec) -> Result;
     async fn switch(&self, cluster: &Cluster) -> Result<bool>;
-    async fn vacuum(&self, log: Present<'_>) -> Result;
     async fn restore(
         &self,
         log: Present<'_>,
@@ -198,10 +192,6 @@ impl<S: ClusterMachine<Query: Sync>, F: Format<S>> Machine for Known<S, F> {
     async fn create(&self, log: Present<'_>, spec: LogSpec) -> Result {
         log.cluster.create::<S>(log.name, spec).await?;
         Ok(())
-    }
-
-    async fn vacuum(&self, log: Present<'_>) -> Result {
-        F::vacuum(log.cluster.log::<S>(log.name).await?).await
     }
 
     async fn switch(&self, cluster: &Cluster) -> Result<bool> {

@@ -35,16 +35,6 @@ impl Format<Sqlite> for Sql {
         Ok(show(&output, is_json))
     }
 
-    async fn vacuum(log: Client<Sqlite>) -> Result {
-        Database::new(log)
-            .vacuum()
-            .await
-            .map_err(|error| match error {
-                Error::Log(error) => error.into(),
-                other => Failure::refused(other),
-            })
-    }
-
     fn describe(command: &[u8]) -> Option<String> {
         Some(json!(quorate_sqlite::describe_command(command)?).to_string())
     }

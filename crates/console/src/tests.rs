@@ -286,14 +286,17 @@ async fn an_erasure_removes_a_deleted_row_from_all_files() {
     site.ok(&["create", "db", "--kind", "sql"]).await;
     let create = format!("CREATE TABLE t AS SELECT 'stays' AS a UNION SELECT '{SECRET}'");
     site.ok(&["sql", "db", &create, "--write"]).await;
+    let index = "CREATE VIRTUAL TABLE words USING fts5(a); INSERT INTO words SELECT a FROM t";
+    site.ok(&["sql", "db", index, "--write"]).await;
     site.cluster.host(1).rewrite_snapshots().await.unwrap();
-    let delete = "DELETE FROM t WHERE a != 'stays'";
+    // Its session keeps the reply.
+    let delete = "DELETE FROM words WHERE a != 'stays'; DELETE FROM t WHERE a != 'stays' RETURNING a";
     site.ok(&["sql", "db", delete, "--write"]).await;
     assert!(!files_with(&site.cluster.dir(1), SECRET).is_empty());
 
     site.confirms(&["erase", "db"], "first vacuums").await;
     for host in 1..=3 {
-        let files = files_with(&site.cluster.dir(host), SECRET);
+        let files = files_with(&site.cluster.dir(host), "customer");
         assert!(files.is_empty(), "{files:?}");
     }
     assert_eq!(

@@ -114,7 +114,11 @@ impl Database {
     /// # Cancel safety
     /// A cancelled call may still be carried out. It is safe to repeat.
     pub async fn vacuum(&self) -> Result<(), Error> {
-        self.send(Command::Since(Rules::Second, Work::Vacuum))
+        self.vacuum_by(Rules::Second).await
+    }
+
+    pub(crate) async fn vacuum_by(&self, rules: Rules) -> Result<(), Error> {
+        self.send(Command::Since(rules, Work::Vacuum))
             .await
             .map(drop)
     }

@@ -2,13 +2,14 @@
 
 use std::fs::File;
 use std::path::Path;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::{fmt, io};
 
 use bytes::Bytes;
 use quorate::{
-    ApplyContext, ClusterMachine, DiskMachine, Encoding, LogContext, MalformedSnapshot, QueryView,
-    RequestError, StateMachine,
+    ApplyContext, Client, ClusterError, ClusterMachine, DiskMachine, Encoding, LogContext,
+    MalformedSnapshot, QueryView, RequestError, StateMachine,
 };
 
 use crate::build_name::{self, BUILD_NAME};
@@ -22,7 +23,7 @@ use crate::statement::Command;
 use crate::tokens::mentions;
 use crate::vfs::{Vfs, with_time};
 use crate::writer::Writer;
-use crate::{Output, SqlError, Statement, closed, random, scratch};
+use crate::{Database, Error, Output, SqlError, Statement, closed, random, scratch};
 
 /// Name of the database in its folder.
 pub(crate) const DATABASE: &str = "database.sqlite";
@@ -221,6 +222,17 @@ impl ClusterMachine for Sqlite {
 
     fn accept_command(command: Bytes) -> Result<Bytes, RequestError> {
         Ok(Command::with_key(command, random::draw_key))
+    }
+
+    fn vacuum(log: Client<Self>) -> Pin<Box<dyn Future<Output = Result<(), ClusterError>> + Send>> {
+        Box::pin(async {
+            let database = Database::new(log);
+            let vacuumed = database.vacuum_by(Rules::Fourth).await;
+            vacuumed.map_err(|error| match error {
+                Error::Log(error) => error.into(),
+                other => ClusterError::Refused(format!("cannot vacuum the database: {other}")),
+            })
+        })
     }
 
     fn reports_damage(answer: &Self::Answer) -> bool {

@@ -184,6 +184,7 @@ pub(crate) enum Work {
         earlier: Vec<u64>,
         script: Option<String>,
     },
+    /// As a command of the fourth rules or later ones, it first merges the indexes of FTS5.
     Vacuum,
     /// From the third rules on: a `Migration` that ends its list, and so has to leave all usable.
     LastMigration {

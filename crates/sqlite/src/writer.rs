@@ -224,6 +224,10 @@ impl Writer {
             Command::Since(_, Work::LastMigration { earlier, script }) => {
                 self.migrate_last(earlier, script).map(no_output)
             }
+            Command::Since(since, Work::Vacuum) if *since >= Rules::Fourth => self
+                .merge_full_text()
+                .and_then(|()| self.vacuum())
+                .map(no_output),
             Command::Since(_, Work::Vacuum) => self.vacuum().map(no_output),
             Command::Since(_, Work::Dump(script)) => self.load_dump(script).map(no_output),
         };
@@ -302,6 +306,20 @@ impl Writer {
             .position(|statement| schema::calls_changes(&statement.sql));
         let is_early = first_call.is_some_and(|index| !statements[..index].iter().any(sets_count));
         is_early || self.connection.guard.notes().schema.calls_changes
+    }
+
+    /// Merges each index of FTS5, which keeps the words of deleted rows until then.
+    fn merge_full_text(&mut self) -> Result<(), SqlError> {
+        let schema = schema::Schema::read(&self.connection)?;
+        let tables = schema.virtual_tables.iter();
+        let merges: Vec<_> = tables
+            .filter(|table| schema.is_full_text(&table.name))
+            .map(|table| crate::digest::quoted(&table.name))
+            .map(|name| format!("INSERT INTO {name} ({name}) VALUES ('optimize')"))
+            .map(|sql| Statement::new(sql, Vec::new()))
+            .collect();
+        self.commit(self.counted_bytes(), |this| this.run_all(&merges, &[]))
+            .map(drop)
     }
 
     /// Writes the database anew, without its free pages.

@@ -7,7 +7,6 @@ use quorate::{DropOptions, LogHealth};
 use super::session::Session;
 use crate::Result;
 use crate::failure::Failure;
-use crate::machines::Present;
 use crate::output::size;
 
 impl Session {
@@ -54,10 +53,7 @@ impl Session {
             );
             self.confirm_for(&log, warning).await?;
         }
-        let erased = async {
-            machine.vacuum(Present { cluster, name }).await?;
-            Ok::<_, Failure>(cluster.erase(name).await?)
-        };
+        let erased = cluster.erase(name);
         self.begin(format!("erase the past of log {name:?}"), erased)
             .await?;
         let archive = match cluster.archive().await {

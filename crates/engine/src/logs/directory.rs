@@ -225,18 +225,29 @@ impl<D: Disk> LogDirectory<D> {
         Ok(Vec::new())
     }
 
-    /// Returns the records of a log, and changes nothing. It fails if the log writes meanwhile.
+    /// Returns the durable records of a log, which may run. It changes nothing.
     ///
     /// # Errors
-    /// [`JournalError`] if a record is damaged or not yet written, or the disk failed.
+    /// [`JournalError`] if a record is damaged or was just given up, or the disk failed.
     pub fn records(&self, name: &LogName) -> Result<Vec<(Mark, Bytes)>, JournalError> {
         let lost = || JournalError::Config("the journal that held its records is lost".to_owned());
-        self.read(SharedHead::stream(&self.disk(name), self.journal_id)?.ok_or_else(lost)?)
+        let stream = SharedHead::stream(&self.disk(name), self.journal_id)?.ok_or_else(lost)?;
+        let durable = self.journal().durable(stream);
+        self.read_these(stream, durable)
     }
 
     /// Returns the records that a stream needs. One that is copied meanwhile is found in a later segment.
     pub(super) fn read(&self, stream: StreamId) -> Result<Vec<(Mark, Bytes)>, JournalError> {
-        let Some(Needed { marks, locations }) = self.journal().needed(stream) else {
+        let needed = self.journal().needed(stream);
+        self.read_these(stream, needed)
+    }
+
+    fn read_these(
+        &self,
+        stream: StreamId,
+        needed: Option<Needed>,
+    ) -> Result<Vec<(Mark, Bytes)>, JournalError> {
+        let Some(Needed { marks, locations }) = needed else {
             return Ok(Vec::new());
         };
         let own = |payload: &Bytes| {

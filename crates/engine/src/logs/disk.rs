@@ -24,6 +24,11 @@ pub(super) struct Listing<D> {
     files: Arc<Mutex<BTreeMap<String, Option<BTreeSet<String>>>>>,
 }
 
+/// Returns `true` if a repair has given a file this name.
+pub(super) fn is_set_aside(name: &str) -> bool {
+    name.ends_with(".damaged")
+}
+
 impl<D: Disk> Listing<D> {
     pub(super) fn new(disk: D) -> io::Result<Self> {
         let mut files = BTreeMap::<_, Option<BTreeSet<_>>>::new();
@@ -100,8 +105,7 @@ impl<D: Disk> Disk for LogDisk<D> {
             return Ok(Vec::new());
         };
         // An operator may delete the files that a repair has set aside.
-        let is_sure =
-            |files: &&BTreeSet<String>| files.iter().all(|name| !name.ends_with(".damaged"));
+        let is_sure = |files: &&BTreeSet<String>| !files.iter().any(|name| is_set_aside(name));
         if let Some(files) = known.as_ref().filter(is_sure) {
             return Ok(files.iter().cloned().collect());
         }

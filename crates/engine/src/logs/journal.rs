@@ -434,6 +434,16 @@ impl SharedJournal {
         })
     }
 
+    /// Does the same, and leaves out the records that are not durable yet.
+    pub(super) fn durable(&self, id: StreamId) -> Option<Needed> {
+        let mut needed = self.needed(id)?;
+        let mut pending = self.pending.iter();
+        if let Some(unwritten) = pending.find(|one| one.stream == id && !one.is_copy) {
+            needed.marks = *needed.marks.start()..=unwritten.mark.prev();
+        }
+        Some(needed)
+    }
+
     pub(super) fn has_records(&self, name: &LogName) -> bool {
         self.streams_of.contains_key(name)
     }

@@ -4,9 +4,10 @@
 //! founder need not hear of its own removal, but no change of members takes effect unless a founder knows of it. A
 //! founding needs all founders, so the mark of that one prevents it.
 
-use quorate_journal::{Disk, JournalError, create_marker};
+use quorate_journal::{Disk, JournalError, SharedHead, create_marker, is_being_repaired};
 
 use super::directory::{GONE, failed, list, sync};
+use super::disk::is_set_aside;
 use super::{LogDirectory, LogName};
 use crate::history::Record;
 
@@ -95,6 +96,31 @@ impl<D: Disk> LogDirectory<D> {
         let (marks, name) = (self.files.of(MARKS), name.as_str());
         marks.remove(name).map_err(failed("remove", name))?;
         sync(&marks)
+    }
+
+    /// Deletes the files that a repair has set aside for a log, or with `None` for the shared
+    /// journal. Returns `false`, and keeps them, while they may be all that a log has.
+    ///
+    /// # Errors
+    /// [`JournalError`] if the disk failed.
+    pub fn delete_set_aside(&self, name: Option<&LogName>) -> Result<bool, JournalError> {
+        let disk = name.map_or_else(|| self.journal_disk(), |name| self.disk(name));
+        let mut files = list(&disk)?;
+        files.retain(|file| is_set_aside(file));
+        if files.is_empty() {
+            return Ok(true);
+        }
+        let users = name.map_or_else(|| self.logs(), |name| Ok(vec![name.clone()]))?;
+        for user in &users {
+            let own = self.disk(user);
+            if SharedHead::stream(&own, self.journal_id)?.is_none() || is_being_repaired(&own)? {
+                return Ok(false);
+            }
+        }
+        for file in &files {
+            disk.remove(file).map_err(failed("remove", file))?;
+        }
+        sync(&disk).map(|()| true)
     }
 
     fn is_marked(&self, name: &LogName) -> Result<bool, JournalError> {

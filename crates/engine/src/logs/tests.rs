@@ -541,3 +541,30 @@ fn an_import_that_loses_power_leaves_the_log_whole_or_absent() {
         }
     }
 }
+
+#[test]
+fn the_records_of_a_log_are_read_while_it_writes_another() {
+    let mut host = Host::start(&MemDisk::new());
+    host.write("a", 10);
+    host.record("a", 10);
+    let records = host.directory.records(&name("a")).expect("it is whole");
+    assert_eq!(records, [(Mark(1), payload(Mark(1), 10))]);
+}
+
+#[test]
+fn a_damaged_journal_is_deleted_only_once_no_log_needs_a_repair() {
+    let mut host = Host::start(&MemDisk::new());
+    let victim = host.write("hit", 10);
+    host.write("kept", 10);
+    note_changed_members(&host.directory.disk(&name("hit"))).expect("the disk works");
+    let host = Host::start(&host.stop_and_damage(victim));
+    let has_damaged_files = || {
+        let files = host.disk.list().expect("the disk works");
+        files.iter().any(|file| super::disk::is_set_aside(file))
+    };
+    let delete = || host.directory.delete_set_aside(None).expect("the disk works");
+    assert!(!delete() && has_damaged_files());
+    host.directory.remove(&name("hit")).expect("the disk works");
+    assert!(delete() && !has_damaged_files());
+    assert_eq!(Host::start(&host.disk).open("kept"), Some(vec![1]));
+}

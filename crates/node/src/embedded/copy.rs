@@ -41,8 +41,8 @@ pub trait AnyNode: Probed {
     fn take_snapshot(&self) -> BoxFuture<'_, ()>;
     /// Replaces both snapshots that it keeps.
     fn rewrite_snapshots(&self) -> BoxFuture<'_, Result<(), String>>;
-    /// Gives up all snapshots and entries from before this call. The shared journal keeps the bytes
-    /// of those entries until it is purged.
+    /// Gives up all snapshots, entries and stored replies from before this call. The shared journal
+    /// keeps the bytes of those entries until it is purged.
     fn forget_past(&self) -> BoxFuture<'_, Result<(), String>>;
     /// Stops the member.
     fn close(&self) -> BoxFuture<'_, ()>;
@@ -130,6 +130,8 @@ impl<S: StateMachine> AnyNode for Node<S> {
 
     fn forget_past(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async {
+            let forgotten = self.forget_replies().await;
+            forgotten.map_err(|error| error.to_string())?;
             self.rewrite_snapshots().await?;
             let forget = self.push(Request::Tell(Call::ForgetEntries));
             forget.map_err(|error| error.to_string())?;

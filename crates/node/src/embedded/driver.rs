@@ -23,7 +23,6 @@ use crate::host::mailbox::Mailbox;
 use crate::runtime::BoxFuture;
 use crate::runtime::background::enqueue;
 use crate::runtime::blocking;
-use crate::runtime::clock::unix_time;
 use crate::runtime::knob::Knob;
 use crate::runtime::tasks::{boxed, spawn_blocking_in};
 use crate::runtime::threads::before_turn;
@@ -44,8 +43,6 @@ const SHORT_TURNS: u32 = 50;
 const QUESTIONS_MAX: Knob = Knob::new("questions to the keeper", 64, 1);
 /// First byte of a message between programs. No message between keepers begins with it.
 const FOR_PROGRAM: u8 = 127;
-/// Folder for the copies that must not serve.
-const SET_ASIDE: &str = "set-aside";
 
 /// Result of a task, or question of a handle. It runs between two turns.
 type Event<P> = Box<dyn FnOnce(&mut Driver<P>) + Send>;
@@ -567,8 +564,8 @@ impl<P: Program> Driver<P> {
             }
             (Task::SetAside, node) if is_stored => {
                 let name = P::name(id);
-                let to = format!("{name}.{}", unix_time().as_millis());
-                let (host, to) = (self.host.clone(), self.host.dir().join(SET_ASIDE).join(to));
+                let to = super::set_aside::new_place(self.host.dir(), &name);
+                let host = self.host.clone();
                 self.delete(id, async move {
                     if let Some(node) = node {
                         node.close().await;

@@ -14,6 +14,7 @@ pub mod files;
 pub mod folders;
 pub mod pieces;
 pub mod program;
+pub mod set_aside;
 
 #[cfg(feature = "tls")]
 pub use self::certificates::Certificates;

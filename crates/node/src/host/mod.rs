@@ -434,8 +434,8 @@ impl Host {
         .await
     }
 
-    /// Passes the files and the records of a named log to `read`, which may block. It fails if the
-    /// log changes them meanwhile.
+    /// Passes the files and the durable records of a named log to `read`, which may block. It fails
+    /// if the log gives some up meanwhile.
     #[doc(hidden)]
     pub async fn read_files<T: Send + 'static>(
         &self,

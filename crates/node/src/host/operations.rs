@@ -497,29 +497,17 @@ impl State {
         name: LogName,
         read: impl FnOnce(AnyDisk, Records) -> Result<T, StartError> + Send + 'static,
     ) -> Result<T, HostError> {
-        /// On a full disk, records may never be written. The reading then fails.
+        /// A busy log may always have a record that is not durable yet.
         const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
-        /// A record that the log adds just then, as in an election, looks like a damaged one.
-        const TRIES: u32 = 5;
         let parts = self.holder_of(&name)?;
         let parts = parts.ok_or_else(|| HostError::NotFound(name.to_string()))?;
         let directory = parts.journal.directory.clone();
-        let until = tokio::time::Instant::now() + FLUSH_TIMEOUT;
-        let mut tries = 0;
-        let records = loop {
-            let _ = tokio::time::timeout_at(until, parts.journal.flushed(&name)).await;
-            let reading = {
-                let directory = directory.clone();
-                let name = name.clone();
-                move || Ok::<_, StartError>(directory.records(&name)?)
-            };
-            tries += 1;
-            match blocking(reading).await {
-                Err(_) if tries < TRIES => {}
-                records => break records?,
-            }
+        let flushed = tokio::time::timeout(FLUSH_TIMEOUT, parts.journal.flushed(&name));
+        flushed.await.unwrap_or(Ok(()))?;
+        let work = move || {
+            let records = directory.records(&name)?;
+            read(AnyDisk::new(directory.disk(&name)), records)
         };
-        let work = move || read(AnyDisk::new(directory.disk(&name)), records);
         Ok(blocking(work).await?)
     }
 

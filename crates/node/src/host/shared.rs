@@ -15,6 +15,7 @@ use tracing::Instrument;
 
 use crate::config::NodeConfig;
 use crate::error::StartError;
+use crate::host::purge::delete_set_aside;
 use crate::host::route::Router;
 use crate::host::shared_journal::{Copying, Failure, SharedWriter};
 use crate::log::snapshot_bandwidth::Bandwidth;
@@ -159,11 +160,21 @@ async fn tend(
     let mut next_compaction = clocks.now();
     let purge_pause = Duration::from_secs(PURGE_PAUSE.get_u64());
     let mut next_purge = clocks.now() + purge_pause;
+    // A journal that a repair has set aside has the data of removed logs, too.
+    let mut may_keep_removed = false;
     loop {
         links.sweep(clocks.now());
         if clocks.now() >= next_purge {
             next_purge = clocks.now() + purge_pause;
-            journal.purge_removed_logs();
+            if journal.has_removed_logs() {
+                may_keep_removed = true;
+                if journal.begin_purge().is_none() {
+                    tracing::warn!("the journal keeps data of deleted logs until the disk has room");
+                }
+            }
+            if may_keep_removed {
+                may_keep_removed = !delete_set_aside(journal.directory.clone(), None).await;
+            }
         }
         let pause = match journal.copy_forward().await {
             Copying::Done => Duration::ZERO,

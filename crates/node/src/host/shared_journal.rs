@@ -237,12 +237,9 @@ impl SharedWriter {
         Some(first)
     }
 
-    /// Begins a purge if a segment may have data of a log that was removed.
-    pub(crate) fn purge_removed_logs(&self) {
-        let is_due = self.directory.journal().needs_purge(self.first());
-        if is_due && self.begin_purge().is_none() {
-            tracing::warn!("the journal keeps data of deleted logs until the disk has room");
-        }
+    /// Returns `true` if a segment may have data of a log that was removed.
+    pub(crate) fn has_removed_logs(&self) -> bool {
+        self.directory.journal().needs_purge(self.first())
     }
 
     /// Returns the oldest record that is still on disk.

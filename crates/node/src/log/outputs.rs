@@ -137,6 +137,10 @@ impl<S: StateMachine> Outputs<S> {
                     (replica.applied(), replica.describe().restored_from),
                 );
             }
+            Request::SessionsWithReplies { upto, answer } => {
+                let upto = upto.unwrap_or(replica.applied());
+                tell(answer, (upto, replica.sessions_with_replies(upto)));
+            }
             Request::MemoryRoom { answer } => {
                 tell(answer, replica.memory_room(clock.now).collect());
             }

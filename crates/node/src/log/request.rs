@@ -129,6 +129,12 @@ pub(crate) enum Request<S: StateMachine> {
     Origin {
         answer: oneshot::Sender<(Position, Option<u64>)>,
     },
+    /// Asks for the sessions that keep a reply from up to this log index, or else the applied one.
+    /// The answer has that index, too.
+    SessionsWithReplies {
+        upto: Option<Position>,
+        answer: oneshot::Sender<(Position, Vec<SessionId>)>,
+    },
     MemoryRoom {
         answer: oneshot::Sender<BTreeMap<NodeId, u64>>,
     },
@@ -168,6 +174,7 @@ impl<S: StateMachine> Request<S> {
                 | Self::Peers { .. }
                 | Self::Agreed { .. }
                 | Self::Origin { .. }
+                | Self::SessionsWithReplies { .. }
                 | Self::MemoryRoom { .. }
                 | Self::MarkBesideLogs { .. }
                 | Self::Snapshot { .. }
@@ -194,6 +201,7 @@ impl<S: StateMachine> Request<S> {
             | Self::Peers { .. }
             | Self::Agreed { .. }
             | Self::Origin { .. }
+            | Self::SessionsWithReplies { .. }
             | Self::MemoryRoom { .. }
             | Self::MarkBesideLogs { .. }
             | Self::Snapshot { .. }

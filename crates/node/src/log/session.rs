@@ -4,10 +4,11 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{RequestError, SessionId, StateMachine, TypedStateMachine};
+use quorate_core::{Position, RequestError, SessionId, StateMachine, TypedStateMachine};
+use tokio::sync::oneshot;
 
 use crate::log::node::Node;
-use crate::log::request::{Applied, WriteKind};
+use crate::log::request::{Applied, Request, WriteKind};
 use crate::log::retries::{Endpoint, Retrying};
 use crate::log::typed::encode;
 
@@ -100,6 +101,50 @@ impl<S: StateMachine> Session<S> {
     /// Safe to cancel: a session that stays open expires.
     pub async fn close(self) -> Result<(), RequestError> {
         self.members.close().await
+    }
+}
+
+impl<S: StateMachine> Node<S> {
+    /// Closes the sessions that go on keeping a reply from before this call. Their clients open new
+    /// ones.
+    pub(crate) async fn forget_replies(&self) -> Result<(), RequestError> {
+        /// Time in which a client repeats a command whose reply got lost. A busy client confirms
+        /// its replies meanwhile, and so keeps its session.
+        const GRACE: Duration = Duration::from_secs(3);
+        const CLOSED_AT_ONCE: usize = 256;
+
+        self.touch().await?;
+        let (upto, sessions) = self.sessions_with_replies(None).await?;
+        if sessions.is_empty() {
+            return Ok(());
+        }
+        tokio::time::sleep(GRACE).await;
+        let (_, sessions) = self.sessions_with_replies(Some(upto)).await?;
+        for sessions in sessions.chunks(CLOSED_AT_ONCE) {
+            let mut outcomes = Vec::new();
+            for &session in sessions {
+                let (answer, outcome) = oneshot::channel();
+                self.push(Request::Close { session, answer })?;
+                outcomes.push(outcome);
+            }
+            for outcome in outcomes {
+                match outcome.await.unwrap_or(Err(RequestError::Unknown)) {
+                    // Another member may have closed it first.
+                    Ok(()) | Err(RequestError::Session(_)) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn sessions_with_replies(
+        &self,
+        upto: Option<Position>,
+    ) -> Result<(Position, Vec<SessionId>), RequestError> {
+        let (answer, found) = oneshot::channel();
+        self.push(Request::SessionsWithReplies { upto, answer })?;
+        found.await.map_err(|_| RequestError::Stopped)
     }
 }
 

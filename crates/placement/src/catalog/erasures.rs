@@ -2,6 +2,9 @@
 //!
 //! The catalog keeps such an order until each host has carried it out, so one that is down does so
 //! when it returns. A host that gets a copy meanwhile may get old entries with it, and counts, too.
+//!
+//! The catalog does not know which hosts have had a copy earlier, so all other hosts take part.
+//! They come last, when no copy is left that could send them old entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +34,7 @@ impl Catalog {
         self.erasures.last
     }
 
-    /// Returns the hosts that still have to erase the past of a log.
+    /// Returns the hosts that have to erase the past of a log next. With none, all have done so.
     #[doc(hidden)]
     pub fn erasing_hosts(&self, id: LogId) -> Vec<NodeId> {
         let hosts = self.members().map(|(host, _)| host);
@@ -47,8 +50,12 @@ impl Catalog {
     }
 
     fn has_to_erase(&self, id: LogId, host: NodeId) -> bool {
-        let open = self.erasures.open.get(&id).zip(self.logs.get(&id));
-        open.is_some_and(|(erasure, log)| self.is_on(log, host) && !erasure.done.contains(&host))
+        let Some((erasure, log)) = self.erasures.open.get(&id).zip(self.logs.get(&id)) else {
+            return false;
+        };
+        let is_due = |host| !erasure.done.contains(&host);
+        let is_due_holder = |(other, _)| is_due(other) && self.is_on(log, other);
+        is_due(host) && (self.is_on(log, host) || !self.members().any(is_due_holder))
     }
 
     /// Opens an erasure in place of an earlier one of that log, and returns its number.

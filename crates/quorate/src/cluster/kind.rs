@@ -2,14 +2,16 @@
 
 use std::any::{TypeId, type_name};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use quorate_core::{Durability, Policy};
 use quorate_node::log::machines::Machines;
 
-use super::ClusterError;
 use super::factory::Constructors;
 use super::machine::{AnyMachine, AnyReply, Boxed, Erased};
+use super::{Cluster, ClusterError, Pending};
 use crate::ClusterMachine;
+use crate::remote::Members;
 use crate::remote::former::Value;
 use crate::remote::machine::{Codec, decode_query, short_name};
 
@@ -40,6 +42,7 @@ pub(super) struct Kind {
     pub(super) constructors: Constructors,
     /// Makes a machine from the state of its former version.
     pub(super) adopt: fn(Value) -> Result<Boxed, String>,
+    pub(super) vacuum: fn(&Cluster, Arc<Members>) -> Pending<'static, ()>,
 }
 
 impl Kind {
@@ -63,6 +66,7 @@ impl Kind {
             },
             constructors,
             adopt: |state| Ok(Box::new(Erased(S::adopt(state)?))),
+            vacuum: |cluster, members| S::vacuum(cluster.client(members)),
         }
     }
 

@@ -1,6 +1,7 @@
 //! State machines that clients call, and the little code that is compiled for each of them.
 
 use std::any::type_name;
+use std::pin::Pin;
 
 use bytes::Bytes;
 use quorate_core::parts::Crossable;
@@ -96,6 +97,14 @@ pub trait ClusterMachine: StateMachine {
     /// that takes the call runs this, so it need not be deterministic. The default takes all.
     fn accept_command(command: Bytes) -> Result<Bytes, RequestError> {
         Ok(command)
+    }
+
+    /// Removes deleted data that the state of a log still holds, at the start of an erasure.
+    #[doc(hidden)]
+    fn vacuum(
+        _log: crate::Client<Self>,
+    ) -> Pin<Box<dyn Future<Output = Result<(), crate::ClusterError>> + Send>> {
+        Box::pin(std::future::ready(Ok(())))
     }
 
     /// Makes a machine from the state of a former version. Only a typed machine can.

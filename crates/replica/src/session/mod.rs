@@ -49,6 +49,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
     }
 
+    /// Returns the sessions that keep the bytes of a reply from up to this log index.
+    #[doc(hidden)]
+    pub fn sessions_with_replies(&self, upto: Position) -> Vec<SessionId> {
+        self.state.bookkeeping.sessions.with_replies(upto).collect()
+    }
+
     /// Returns the stored reply to a command that this member has applied.
     fn known_reply(&self, call: SessionCall, command: &[u8]) -> Option<(Position, S::Reply)> {
         let SessionCall::Apply {

@@ -237,6 +237,14 @@ impl Sessions {
         self.digest ^= session.fingerprint();
     }
 
+    /// Returns the sessions that keep the bytes of a reply from up to this log index.
+    pub(crate) fn with_replies(&self, upto: Position) -> impl Iterator<Item = SessionId> {
+        let is_old = move |(_, kept): &(u64, Kept)| kept.at <= upto && !kept.reply.is_empty();
+        let sessions = self.open.values();
+        let found = sessions.filter(move |session| session.replies.iter().any(is_old));
+        found.map(|session| session.id)
+    }
+
     /// Returns a hash of the table.
     pub(crate) const fn digest(&self) -> u64 {
         self.digest

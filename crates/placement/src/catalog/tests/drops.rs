@@ -49,6 +49,19 @@ fn a_late_report_does_not_count_for_a_later_erasure() {
 }
 
 #[test]
+fn hosts_without_a_copy_erase_after_those_with_one() {
+    let mut catalog = in_fourth_version();
+    assert_eq!(catalog.order(Order::Erase(LOG)), Ok(1));
+    for due in [[1, 2], [3, 4]] {
+        assert_eq!(catalog.erasing_hosts(LOG), due.map(host));
+        for id in due {
+            assert_eq!(catalog.order(Order::Erased(LOG, 1, host(id))), Ok(0));
+        }
+    }
+    assert_eq!(catalog.erasing_hosts(LOG), []);
+}
+
+#[test]
 fn a_log_ends_only_if_its_silent_hosts_cannot_write_to_it() {
     for (policy, hosts, silent, may_end) in [
         ("raft", 3, 1, true),

@@ -109,6 +109,12 @@ impl Directory {
         })
     }
 
+    /// Returns words for the operator if the root is missing.
+    pub(super) async fn report_missing(&self) -> Option<String> {
+        let look = |this: &Self| Ok(this.files()?.is_none().then(|| this.missing()));
+        self.run(look).await.ok()?
+    }
+
     fn missing(&self) -> String {
         format!("{} is missing: mount it, or create it", self.root.display())
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use object_store::ObjectStoreExt;
 use quorate::simulation::{SimulatedHost, Simulation, simulate};
-use quorate::{ApplyContext, ClusterError, LogSpec, Queryable, TypedStateMachine};
+use quorate::{ApplyContext, ClusterError, LogSpec, NodeId, Queryable, TypedStateMachine};
 use quorate_node::runtime::simulated::disk;
 use quorate_runtime_sim::store::FaultyStore;
 use serde::{Deserialize, Serialize};
@@ -14,16 +14,16 @@ use super::{SECOND, archive_in, objects};
 const SECRET: &str = "the address of a customer";
 const KEEP: Duration = Duration::from_secs(20);
 
-/// Each command replaces its text.
+/// Each command replaces its text, and gets the former one.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Note(String);
 
 impl TypedStateMachine for Note {
     type Command = String;
-    type Reply = ();
+    type Reply = String;
 
-    fn apply(&mut self, _: ApplyContext, text: String) {
-        self.0 = text;
+    fn apply(&mut self, _: ApplyContext, text: String) -> String {
+        std::mem::replace(&mut self.0, text)
     }
 }
 
@@ -144,8 +144,11 @@ fn an_erasure_removes_what_a_living_log_has_deleted() {
             let store = start(world, 3, policy);
             world.on(2, async |cluster| {
                 let log = cluster.log::<Note>("a").await?;
-                log.execute(&"deleted".to_owned()).await?;
-                Ok(cluster.erase("a").await?)
+                // Its session keeps that reply.
+                assert_eq!(log.execute(&"deleted".to_owned()).await?.reply, SECRET);
+                cluster.erase("a").await?;
+                assert_eq!(log.execute(&"deleted".to_owned()).await?.reply, "deleted");
+                Ok(())
             });
             (1..=3).for_each(|host| assert_erased(world, host));
             world.wait(3 * KEEP);
@@ -178,4 +181,50 @@ fn a_host_that_is_down_fails_an_erasure_and_makes_up_for_it() {
         world.wait(30 * SECOND);
         (1..=3).for_each(|host| assert_erased(world, host));
     });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn an_erasure_reaches_the_hosts_that_a_log_has_left() {
+    simulate([0], |world| {
+        start(world, 3, "raft");
+        world.on(1, async |cluster| {
+            cluster.move_to("a", &[NodeId(1)]).await?;
+            cluster.until_settled().await?;
+            let log = cluster.log::<Note>("a").await?;
+            log.execute(&"deleted".to_owned()).await?;
+            Ok(cluster.erase("a").await?)
+        });
+        (1..=3).for_each(|host| assert_erased(world, host));
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_copy_that_was_set_aside_goes_with_an_erasure_or_a_drop() {
+    for drops in [false, true] {
+        simulate([0], |world| {
+            start(world, 1, "raft");
+            world.on(1, async move |cluster| {
+                let id = cluster.catalog().find("a").expect("it was created").0;
+                disk().set_contents(&format!("set-aside/log-{id}.1/state"), SECRET.into());
+                let log = cluster.log::<Note>("a").await?;
+                log.execute(&"deleted".to_owned()).await?;
+                if drops {
+                    return Ok(cluster.drop("a").await?);
+                }
+                Ok(cluster.erase("a").await?)
+            });
+            if drops {
+                world.wait(620 * SECOND);
+            }
+            assert_erased(world, 1);
+        });
+    }
 }

@@ -12,7 +12,7 @@ use super::replay::{Failure, Replay};
 use crate::archive::batch::Batch;
 use crate::archive::format::chain::Chain;
 use crate::archive::format::inventory::{Description, Listed};
-use crate::archive::format::name::{Content, Object};
+use crate::archive::format::name::{Content, Object, Series};
 use crate::archive::format::pack::Packed;
 use crate::archive::format::piece::Piece;
 use crate::archive::moment::{AHEAD_MAX, wall_time};
@@ -22,6 +22,9 @@ use crate::cluster::restore::SKIPPED;
 
 pub(super) const CUT_SHORT: &str =
     "it was dropped or replaced while its last writes may not have been archived";
+
+const OF_FORMER_LOG: &str = "the log has never been uploaded. The archive has only earlier logs \
+                             with its name, which may have been another tenant's";
 
 /// One log with its objects.
 pub(crate) struct History {
@@ -52,12 +55,7 @@ impl History {
         let mut chain = Chain::of(&objects);
         let found = chain.last().unwrap_or_default();
         let incomplete = chain.remove_incomplete(&objects);
-        // A primary that has missed a promotion does not know the end.
-        let last_epoch = objects.iter().map(|object| object.series.id.epoch).max();
-        let ends = objects.iter().filter(|object| {
-            object.content == Content::End && Some(object.series.id.epoch) == last_epoch
-        });
-        let end = ends.map(|object| object.last).max();
+        let end = marked_end(&objects);
         let known = listed.archived.max(end.unwrap_or_default());
         // A log that has lost entries in a promotion is shorter at a later time.
         let lacks_end = found.position < known.position && found.time <= known.time;
@@ -189,6 +187,19 @@ impl History {
         (first.position.0.saturating_sub(SKIPPED / 2)..=self.last.position.0.saturating_add(later))
             .contains(&index.0)
     }
+}
+
+/// Returns the last entry of a log that has ended, if a mark tells it.
+fn marked_end(objects: &[Object]) -> Option<Point> {
+    let last_epoch = objects.iter().map(|object| object.series.id.epoch).max();
+    // A primary that has missed a promotion does not know the end. In release 0.1.4, the caller of
+    // the drop has written the mark, in no series.
+    let knows_end = |series: Series| {
+        Some(series.id.epoch) == last_epoch || series == Series::default()
+    };
+    let marks = objects.iter().filter(|object| object.content == Content::End);
+    let trusted = marks.filter(|mark| knows_end(mark.series));
+    trusted.map(|mark| mark.last).max()
 }
 
 /// All logs with one name, oldest first. There is at least one.
@@ -326,6 +337,7 @@ impl Histories {
         let last = self.0[number].last;
         Err(self.unavailable(match moment {
             _ if !damage.is_empty() => damage.join(", and "),
+            _ if last == Point::default() && number > 0 => OF_FORMER_LOG.to_owned(),
             _ if last == Point::default() => "the log has never been uploaded".to_owned(),
             Moment::Latest if self.0[number].may_lack_end() => {
                 format!("{CUT_SHORT}: choose a moment")

@@ -15,7 +15,7 @@ use super::Archiver;
 use crate::archive::format::inventory::{ClusterFolder, Key};
 use crate::archive::format::pack::{Pack, Packs};
 use crate::archive::format::store::{Store, WITH_PACKS};
-use crate::archive::{Point, Result};
+use crate::archive::{Archive, Point, Result};
 use crate::cluster::view::{READ_TIMEOUT, RETRY_AFTER};
 
 /// Longest time between two looks at whether packs are allowed.
@@ -137,13 +137,23 @@ async fn check_store(archiver: &Archiver) -> Option<()> {
         let Ok(is_there) = claim.is_in(&archiver.archive.store).await else {
             continue;
         };
-        lock(&archiver.witnessed).conflict = (is_repeated && !is_there).then(|| {
-            let host = claim.host;
-            format!("its store lacks the uploads of host {host}. All hosts need the same store")
-        });
+        let mut conflict = None;
+        if is_repeated && !is_there {
+            conflict = Some(describe_lack(&archiver.archive, claim.host).await);
+        }
+        lock(&archiver.witnessed).conflict = conflict;
         missed = (!is_there).then(|| claim.clone());
         found = is_there.then_some(claim);
     }
+}
+
+async fn describe_lack(archive: &Archive, host: NodeId) -> String {
+    if let Some(directory) = &archive.directory
+        && let Some(missing) = directory.report_missing().await
+    {
+        return missing;
+    }
+    format!("its store lacks the uploads of host {host}. All hosts need the same store")
 }
 
 impl Claim {
