@@ -564,7 +564,7 @@ impl<P: Program> Driver<P> {
             }
             (Task::SetAside, node) if is_stored => {
                 let name = P::name(id);
-                let to = super::set_aside::new_place(self.host.dir(), &name);
+                let to = super::set_aside::new_place(&self.host.dir(), &name);
                 let host = self.host.clone();
                 self.delete(id, async move {
                     if let Some(node) = node {
