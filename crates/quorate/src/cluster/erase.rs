@@ -163,7 +163,7 @@ impl Eraser {
         &self,
         is_meant: impl Fn(LogId) -> bool + Send + 'static,
     ) -> Result<(), String> {
-        let dir = self.host.dir().to_owned();
+        let dir = self.host.dir();
         let deleted = spawn_blocking(move || set_aside::delete::<Typed>(&dir, is_meant)).await;
         let deleted = deleted.map_err(|error| error.to_string())?;
         deleted.map_err(|error| error.to_string())
