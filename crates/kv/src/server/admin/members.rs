@@ -174,7 +174,7 @@ pub(crate) fn refused(error: &OrderError) -> Answer {
 
 /// Returns the answer to `QUORATE HELP`.
 pub(crate) fn help() -> Answer {
-    const LINES: [&str; 45] = [
+    const LINES: [&str; 47] = [
         "QUORATE <subcommand> [<argument> ...]. Subcommands are:",
         "STATUS",
         "    What this member knows of itself and of its peers.",
