@@ -13,8 +13,8 @@ use quorate_node::{Node, NodeConfig};
 use quorate_raft::{Raft, RaftConfig};
 use tokio::time::timeout;
 
-/// A command of version 7, as `Command` describes how one is stored.
-const LATER: &[u8] = b"\xffQKV\x07\x00what version 7 brings";
+/// A command of version 8, as `Command` describes how one is stored.
+const LATER: &[u8] = b"\xffQKV\x08\x00what version 8 brings";
 
 /// The store of a later program: it also knows [`LATER`], which sets a key.
 struct LaterStore(KvStore);
@@ -133,7 +133,7 @@ async fn a_member_that_does_not_know_a_command_stops_and_the_others_go_on() {
     old.stopped().await;
     let halted = old.halted().expect("it says why");
     assert!(halted.position <= position, "{halted}");
-    assert!(halted.reason.contains("knows version 7"), "{halted}");
+    assert!(halted.reason.contains("knows version 8"), "{halted}");
     assert!(old.status().borrow().applied < halted.position);
     drop(old);
 

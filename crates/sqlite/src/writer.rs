@@ -310,11 +310,11 @@ impl Writer {
 
     /// Merges each index of FTS5, which keeps the words of deleted rows until then.
     fn merge_full_text(&mut self) -> Result<(), SqlError> {
-        let schema = schema::Schema::read(&self.connection)?;
+        let schema = Schema::read(&self.connection)?;
         let tables = schema.virtual_tables.iter();
         let merges: Vec<_> = tables
             .filter(|table| schema.is_full_text(&table.name))
-            .map(|table| crate::digest::quoted(&table.name))
+            .map(|table| quoted(&table.name))
             .map(|name| format!("INSERT INTO {name} ({name}) VALUES ('optimize')"))
             .map(|sql| Statement::new(sql, Vec::new()))
             .collect();

@@ -1,5 +1,5 @@
 //! The catalog together with the hosts of its logs, and the orders that change both: versions 5
-//! and 6 of the stored commands.
+//! to 7 of the stored commands.
 //!
 //! `quorate-placement` decides where logs are, and when a change ends. [`Catalog`] repeats that for
 //! each shard, and adds slots and grants. A shard and its log have one number, and so has a change.
@@ -18,6 +18,8 @@ use super::{Catalog, Change, DataSet, Goal, Order, Shard, ShardId, State};
 
 /// Rise of the log indexes of a shard that is given up. No log gets that long.
 const INDEX_GAP: u64 = 1 << 40;
+/// Highest index that an order may name. The integers of clients end at 2⁶³.
+const INDEX_BASE_MAX: u64 = 1 << 60;
 
 /// Data sets and shards, with the hosts and the goals of the cluster. Clones share their parts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,7 +82,7 @@ pub enum ClusterOrder {
     /// Gives all shards of a data set this number of copies, also those that are being filled.
     /// The planner chooses their hosts from then on.
     Copies(u16, u64),
-    /// Makes a data set with the default number of copies. Version 6, like the following variants.
+    /// Makes a data set with the default number of copies. Version 6, like the next two variants.
     CreateWithDefault {
         /// Its number.
         number: u16,
@@ -93,6 +95,8 @@ pub enum ClusterOrder {
     DefaultCopies(u16),
     /// Does the same as [`Self::Policy`], but copies only the first log, and for `memory`.
     PolicyInPlace(u16, Policy, Vec<NodeId>),
+    /// Lets the clients of a data set see only log indexes above this one. Version 7.
+    RaiseIndexes(u16, u64),
 }
 
 impl ClusterOrder {
@@ -250,6 +254,7 @@ impl ClusterCatalog {
                 number.into()
             }
             ClusterOrder::DefaultCopies(number) => self.set_copies(number, None)?,
+            ClusterOrder::RaiseIndexes(number, above) => self.raise_indexes(number, above)?,
             ClusterOrder::Drop(number) => self.drop_data_set(number)?,
             ClusterOrder::Copies(number, copies) => self.set_copies(number, Some(copies))?,
             ClusterOrder::Policy(number, policy, first) => {
@@ -374,6 +379,20 @@ impl ClusterCatalog {
             self.remove_shard(id)?;
         }
         self.parts().0.data_sets.remove(&number);
+        Ok(number.into())
+    }
+
+    fn raise_indexes(&mut self, number: u16, above: u64) -> Outcome {
+        if above > INDEX_BASE_MAX {
+            return Err(format!("indexes begin at {INDEX_BASE_MAX} at most"));
+        }
+        // A shard that is being filled takes the base of its source at the end.
+        let ids = self.shards_of(number)?;
+        for (id, shard) in &mut self.parts().0.shards {
+            if ids.contains(id) {
+                shard.index_base = shard.index_base.max(above);
+            }
+        }
         Ok(number.into())
     }
 

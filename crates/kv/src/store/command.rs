@@ -15,7 +15,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 ///   to 8.
 /// - **Later versions** are other types. They are stored as the four bytes `ff 51 4b 56` (`\xffQKV`), the version (2 bytes,
 ///   little-endian), and the postcard encoding. Version 2 is the [`Transaction`](super::Transaction),
-///   version 3 the [`Update`](super::Update), version 4 the [`ShardCommand`](super::ShardCommand), and versions 5 and 6 the
+///   version 3 the [`Update`](super::Update), version 4 the [`ShardCommand`](super::ShardCommand), and versions 5 to 7 the
 ///   [`ClusterOrder`](crate::catalog::ClusterOrder).
 /// - Variants are never moved or removed, and their fields never change.
 ///
@@ -176,7 +176,7 @@ impl<'a> Command<'a> {
     }
 
     /// The latest version of the stored format that this program knows.
-    pub const VERSION: u16 = 6;
+    pub const VERSION: u16 = 7;
 
     /// Returns the first version of the stored format that has this command.
     pub const fn version(&self) -> u16 {
@@ -358,7 +358,7 @@ mod tests {
         let clear = Command::Clear.encode();
         assert_eq!(clear[..], [8], "version 1 is stored without a mark");
         let marked = |version: u16| [&MARK[..], &version.to_le_bytes(), &clear[..]].concat();
-        assert_eq!(Command::needed_version(&marked(7)), Some(7));
+        assert_eq!(Command::needed_version(&marked(8)), Some(8));
         assert_eq!(Command::needed_version(&marked(0x0301)), Some(0x0301));
         for nonsense in [
             &marked(0),

@@ -1,4 +1,4 @@
-//! Slots that a store serves, and the commands that change them and the catalog: versions 4 to 6 of
+//! Slots that a store serves, and the commands that change them and the catalog: versions 4 to 7 of
 //! the stored format.
 //!
 //! The store itself refuses keys that it does not serve, so an old map only costs a redirection.
@@ -155,6 +155,8 @@ impl ClusterOrder {
     pub const VERSION: u16 = 5;
     /// The version that has the default number of copies, and version 2 of the hosts and logs.
     const UPGRADED: u16 = 6;
+    /// The version that can raise the indexes of a data set.
+    const RAISING: u16 = 7;
 
     /// Returns the first version of the stored format that has this order as a `ClusterOrder`.
     pub fn version(&self) -> u16 {
@@ -163,6 +165,7 @@ impl ClusterOrder {
                 Self::UPGRADED
             }
             Self::Place(orders) if orders.iter().any(|order| order.version() > 1) => Self::UPGRADED,
+            Self::RaiseIndexes(..) => Self::RAISING,
             _ => Self::VERSION,
         }
     }
@@ -175,9 +178,9 @@ impl ClusterOrder {
         }
     }
 
-    /// Decodes an order of version 5 or 6. Returns `None` if the bytes are not exactly one.
+    /// Decodes an order of version 5 to 7. Returns `None` if the bytes are not exactly one.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        [Self::VERSION, Self::UPGRADED]
+        [Self::VERSION, Self::UPGRADED, Self::RAISING]
             .into_iter()
             .find_map(|version| {
                 // A later order under an earlier version has never been applied as a command.

@@ -5,14 +5,17 @@ use std::io;
 use std::path::PathBuf;
 
 use clap::Parser;
+use quorate_core::Position;
 use quorate_kv::KvStore;
 use quorate_kv::store::{Slots, slot_of};
 use redis_protocol::resp2::types::BytesFrame;
 
 use super::arguments::parse;
-use super::client::{Client, Login, encode, printable};
+use super::client::{Client, Login, encode, fields, get, is_error, printable};
+use super::fetch::Begun;
 use super::file;
 use super::hosts::{Cluster, Shard};
+use super::restore::SKIPPED;
 use super::slots::parse_slots;
 use crate::End;
 
@@ -23,7 +26,7 @@ const PIPELINE_BYTES: usize = 1 << 20;
 
 /// Write the keys of a backup into a data set of a running cluster, with their expiries.
 ///
-/// Keys that exist keep their values, so the command can be repeated. Log indexes are not restored, so the fences of locks may fall.
+/// Keys that exist keep their values, so the command can be repeated. In a data set without keys, the log indexes go on far above that of the backup, so that the fences of locks rise.
 #[derive(Parser)]
 #[command(name = "load")]
 struct Arguments {
@@ -69,12 +72,62 @@ pub(super) fn run(words: impl Iterator<Item = OsString>) -> Result<(), End> {
     origin.check(arguments.from_database, database)?;
     let mut cluster = Cluster::open(connector, &arguments.member)?;
     cluster.require(database)?;
-    let Counts { loaded, kept } = load(&mut cluster, database, state.machine(), arguments.slots)
-        .map_err(|why| End::new(69, format_args!("{why}: repeat the command")))?;
     let position = state.snapshot().map(|meta| meta.position);
     let position = position.unwrap_or_default();
+    let failed = |why: String| End::new(69, format_args!("{why}: repeat the command"));
+    // The clients of a data set in use hold indexes, which must keep their meaning.
+    if is_in_use(&mut cluster, database) {
+        say!("database {database} has keys, so its log indexes and fences go on as they are");
+    } else {
+        raise_indexes(&mut cluster, database, position).map_err(failed)?;
+    }
+    let Counts { loaded, kept } =
+        load(&mut cluster, database, state.machine(), arguments.slots).map_err(failed)?;
     say!("database={database} loaded={loaded} kept={kept} position={position}");
     Ok(())
+}
+
+fn is_in_use(cluster: &mut Cluster, database: u16) -> bool {
+    let shards: Vec<_> = cluster.shards_of(database).cloned().collect();
+    shards.iter().any(|shard| {
+        let keys = cluster.on_any_host(shard, |client| count_keys(client, shard));
+        keys.is_ok_and(|keys| keys > 0)
+    })
+}
+
+/// Returns the number of keys in a shard, with every acknowledged write.
+pub(super) fn count_keys(mut client: Client, shard: &Shard) -> io::Result<u64> {
+    // Unlike a command on data, this waits for exactly this shard, and needs no key of it.
+    Begun::ask(&mut client, shard, &[])?;
+    let status = client.ask(&["QUORATE", "SHARD", &shard.id.to_string(), "STATUS"])?;
+    let keys = get(&fields(&status), "keys").parse();
+    keys.map_err(|_| io::Error::other("its status does not tell its keys"))
+}
+
+/// Lets the log indexes of a data set go on far above the one that its backup has `reached`.
+pub(super) fn raise_indexes(
+    cluster: &mut Cluster,
+    database: u16,
+    reached: Position,
+) -> Result<(), String> {
+    let number = database.to_string();
+    let above = reached.plus(SKIPPED).to_string();
+    cluster.on_progress();
+    loop {
+        match cluster.ask(&["QUORATE", "DATABASE", &number, "RAISE-INDEXES", &above]) {
+            Ok(()) => return Ok(()),
+            // The keys matter more, and a cluster without a catalog could never get them.
+            Err(error) if is_error(&error, "ERR") || is_error(&error, "NOPERM") => {
+                say!(
+                    "the fences of database {database} may fall, so let their receivers forget the \
+                     old ones, which had reached {reached}: {error}"
+                );
+                return Ok(());
+            }
+            Err(error) if !cluster.retry() => return Err(error.to_string()),
+            Err(_) => {}
+        }
+    }
 }
 
 /// Writes the keys of these slots into a data set, unless they exist there.

@@ -21,7 +21,7 @@ use crate::End;
 const END: Position = Position(u64::MAX - 1);
 /// Number of log indexes that a restore leaves out. The old cluster would need 19 hours for these
 /// at a million writes a second.
-const SKIPPED: u64 = 1 << 36;
+pub(super) const SKIPPED: u64 = 1 << 36;
 
 /// Make the directory of a member of a new cluster from a backup.
 ///

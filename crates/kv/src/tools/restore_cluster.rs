@@ -13,11 +13,10 @@ use quorate_kv::store::Slots;
 use quorate_replica::Restored;
 
 use super::arguments::parse;
-use super::client::{Client, Login, fields, get, is_error};
-use super::fetch::Begun;
+use super::client::{Login, is_error};
 use super::file;
-use super::hosts::{Cluster, DataSet, Shard};
-use super::load::load;
+use super::hosts::{Cluster, DataSet};
+use super::load::{count_keys, load, raise_indexes};
 use super::manifest::{Manifest, Part, State};
 use crate::End;
 
@@ -26,7 +25,7 @@ const STEP_MAX: Duration = Duration::from_secs(120);
 
 /// Restore all data sets and their policies into a running cluster that has no keys.
 ///
-/// The cluster may have any number of hosts. Log indexes are not restored, so the fences of locks fall.
+/// The cluster may have any number of hosts. Its log indexes go on far above those of the backup, so that the fences of locks rise.
 #[derive(Parser)]
 #[command(name = "restore")]
 struct Arguments {
@@ -67,11 +66,18 @@ pub(super) fn run(words: impl Iterator<Item = OsString>) -> Result<(), End> {
     parts().try_for_each(|part| read(dir, part).map(drop))?;
     let mut cluster = Cluster::open(connector, &arguments.member)?;
     check_target(&mut cluster, arguments.resume)?;
+    let unwritten = |database: u16, why: String| {
+        let why = format!("database {database}: {why}. No key was written: repeat the command");
+        End::new(69, why)
+    };
     for (database, saved) in &manifest.data_sets {
-        make(&mut cluster, *database, saved).map_err(|why| {
-            let why = format!("database {database}: {why}. No key was written: repeat the command");
-            End::new(69, why)
-        })?;
+        make(&mut cluster, *database, saved).map_err(|why| unwritten(*database, why))?;
+    }
+    // Only now, because a later data set may have made the catalog.
+    for &database in manifest.data_sets.keys() {
+        let own = parts().filter(|part| part.database == database);
+        let reached = own.map(|part| part.position).max().unwrap_or_default();
+        raise_indexes(&mut cluster, database, reached).map_err(|why| unwritten(database, why))?;
     }
     for part in parts() {
         let state = read(dir, part)?;
@@ -86,10 +92,6 @@ pub(super) fn run(words: impl Iterator<Item = OsString>) -> Result<(), End> {
         say!("{part}");
     }
     manifest.tell_limits();
-    let fence = parts().map(|part| part.position).max().unwrap_or_default();
-    say!(
-        "log indexes begin anew, so fences fall: let their receivers forget the old ones, which had reached {fence}"
-    );
     let keys: u64 = parts().map(|part| part.keys).sum();
     say!("databases={} keys={keys}", manifest.data_sets.len());
     Ok(())
@@ -145,22 +147,13 @@ fn find_keys(cluster: &mut Cluster, empty: &mut BTreeSet<ShardId>) -> io::Result
             return Ok(None);
         }
         for shard in shards {
-            if cluster.on_any_host(&shard, |client| keys(client, &shard))? > 0 {
+            if cluster.on_any_host(&shard, |client| count_keys(client, &shard))? > 0 {
                 return Ok(Some(shard.database));
             }
             empty.insert(shard.id);
             cluster.on_progress();
         }
     }
-}
-
-/// Returns the number of keys in a shard, with every acknowledged write.
-fn keys(mut client: Client, shard: &Shard) -> io::Result<u64> {
-    // Unlike a command on data, this waits for exactly this shard, and needs no key of it.
-    Begun::ask(&mut client, shard, &[])?;
-    let status = client.ask(&["QUORATE", "SHARD", &shard.id.to_string(), "STATUS"])?;
-    let keys = get(&fields(&status), "keys").parse();
-    keys.map_err(|_| io::Error::other("its status does not tell its keys"))
 }
 
 /// Gives a data set the saved settings, as far as this cluster can have them, and prints them.

@@ -203,3 +203,12 @@ fn orders_and_snapshots_with_default_copies_have_the_bytes_of_version_6() {
     assert_eq!(restored.cluster_catalog(), store.cluster_catalog());
     expect_file!["v6/cluster.txt"].assert_eq(&lines);
 }
+
+#[test]
+fn the_order_of_version_7_keeps_its_bytes() {
+    let order = ClusterOrder::RaiseIndexes(1, 300);
+    let bytes = order.encode();
+    assert_eq!(bytes[..], *b"\xffQKV\x07\x00\x0f\x01\xac\x02");
+    assert_eq!(ClusterOrder::decode(&bytes), Some(order));
+    assert!(KvStore::new().reject_above(&bytes, 6).is_some());
+}

@@ -30,6 +30,14 @@ fn order(member: &Member, order: &str) {
     await_changes(member);
 }
 
+/// Returns the log index of a new write, which leaves no key.
+fn fence(member: &Member, database: u16) -> u64 {
+    let said = member.ask(&format!(
+        "SELECT {database}\nSET lock 1\nDEL lock\nQUORATE INDEX\n"
+    ));
+    said.rsplit(':').next().unwrap().trim().parse().unwrap()
+}
+
 fn manifest(backup: &str) -> String {
     fs::read_to_string(path(backup.as_ref(), "manifest")).unwrap()
 }
@@ -58,7 +66,10 @@ fn a_backup_of_version_1_is_restored_and_written_again() {
     let dir = tempfile::tempdir().unwrap();
     let (backup, member) = (golden(dir.path()), alone(dir.path(), "data"));
     let said = succeed(&["restore", "--all", &member.client, &backup]);
-    assert!(said.contains("cut at different moments") && said.contains("fences fall"));
+    assert!(said.contains("cut at different moments"));
+    for database in [0, 1] {
+        assert!(fence(&member, database) > 1 << 36);
+    }
     assert_eq!(
         member.ask("GET a\nSELECT 1\nGET bar\nPEXPIRETIME foo\n"),
         "$1\r\n1\r\n+OK\r\n$1\r\n2\r\n:9000000000000\r\n"
@@ -68,6 +79,21 @@ fn a_backup_of_version_1_is_restored_and_written_again() {
     assert!(said.contains("cut at different moments"), "{said}");
     assert_eq!(lasting(&manifest(&again)), lasting(MANIFEST));
     assert!(fail(78, &["backup", "--all", &member.client, &again]).contains("exists"));
+}
+
+#[test]
+fn a_load_raises_the_fences_only_of_a_data_set_without_keys() {
+    let dir = tempfile::tempdir().unwrap();
+    let (backup, member) = (golden(dir.path()), alone(dir.path(), "data"));
+    order(&member, "DATABASE 1 CREATE raft");
+    let load = |file: &str| succeed(&["load", &member.client, file, "--database", "1"]);
+    load(&path(backup.as_ref(), "db1-0-8191.backup"));
+    assert!(fence(&member, 1) > 1 << 36);
+
+    let later = path(dir.path(), "later");
+    succeed(&["backup", &member.client, &later, "--database", "1"]);
+    assert!(load(&later).contains("has keys"));
+    assert!(fence(&member, 1) < 2 << 36);
 }
 
 #[test]

@@ -32,7 +32,8 @@ const CATCH_UP_WAIT: Duration = Duration::from_secs(1);
 const COPIES: usize = quorate_placement::Catalog::DEFAULT_COPIES as usize;
 
 const DATABASE: &str = "DATABASE <n> <CREATE <policy> [SHARDS <count>] [COPIES <count> | HOSTS <id> …] [CLUSTER] \
-    [PORT-OFFSET <n>] | CLUSTER [PORT-OFFSET <n>] | POLICY <policy> | COPIES <count | DEFAULT> | DROP>";
+    [PORT-OFFSET <n>] | CLUSTER [PORT-OFFSET <n>] | POLICY <policy> | COPIES <count | DEFAULT> | \
+    RAISE-INDEXES <index> | DROP>";
 
 /// Catalog and hosts, on which an order is planned.
 struct Basis {
@@ -205,7 +206,9 @@ impl Basis {
             | ClusterOrder::CreateWithDefault { number, .. } => {
                 await_leaders(orders.router, number, orders.deadline()).await;
             }
-            ClusterOrder::Drop(_) | ClusterOrder::GiveUp(..) => await_all_hosts(orders).await?,
+            ClusterOrder::Drop(_) | ClusterOrder::GiveUp(..) | ClusterOrder::RaiseIndexes(..) => {
+                await_all_hosts(orders).await?;
+            }
             _ => {}
         }
         Ok(Answer::OK)
@@ -484,6 +487,16 @@ impl Basis {
             }
             (b"copies", [count]) => {
                 ClusterOrder::Copies(data_set, value("number of copies", count)?)
+            }
+            (b"raise-indexes", [_]) if !self.exists => {
+                // The order would make one, which stays for good.
+                return Err(Answer::err(
+                    "this cluster has no catalog, so only `quorate-kv restore` into new \
+                     directories raises its indexes",
+                ));
+            }
+            (b"raise-indexes", [index]) => {
+                ClusterOrder::RaiseIndexes(data_set, value("log index", index)?)
             }
             (b"drop", []) => ClusterOrder::Drop(data_set),
             _ => return Err(usage(DATABASE)),

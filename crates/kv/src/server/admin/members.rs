@@ -202,6 +202,8 @@ pub(crate) fn help() -> Answer {
         "    Makes a data set, which SELECT <n> reaches.",
         "DATABASE <n> <CLUSTER [PORT-OFFSET <n>] | POLICY <policy> | COPIES <count | DEFAULT> | DROP>",
         "    Lets a data set speak Redis Cluster, so that it can be split, changes its policy or its copies, or removes it.",
+        "DATABASE <n> RAISE-INDEXES <index>",
+        "    Lets the log indexes of a data set, and so its fences, go on above this one.",
         "SHARD <n> GIVE-UP",
         "    Replaces a shard whose copies are all lost by an empty one.",
         "AUTOPILOT [ON | OFF]",
