@@ -208,7 +208,9 @@ impl Raft {
             Role::Follower(follower) => follower.leader.is_none() && self.hard.vote.is_some(),
             Role::PreCandidate(_) | Role::Leader(_) => false,
         };
-        if excess.is_zero() || !awaits_winner {
+        // An entry of this term shows that its election is over, so the slow write was no vote.
+        let is_decided = self.last().term == self.hard.term;
+        if excess.is_zero() || !awaits_winner || is_decided {
             return Duration::ZERO;
         }
         // Members must not campaign in step after this wait either.

@@ -110,7 +110,8 @@ impl View<'_> {
         };
         let need = urgent.or(|| case.named()).or(|| case.repair());
         let need = need.or(|| case.shrink()).or(|| case.wait_for_copies());
-        case.unless_hindered(need.or(|| case.spread()))
+        let need = case.without_former_voters(need.or(|| case.spread()));
+        case.unless_hindered(need)
     }
 
     /// Returns the obstacle for a silent host while the brake holds.
@@ -247,7 +248,8 @@ impl Case<'_> {
     /// the log with other voters, and their leader would wait for that host.
     fn without_lost_host(&self, need: Need) -> Need {
         let only = self.log.hosts[0];
-        let is_lost = self.standing(only) == Standing::Silent && self.must_leave(only).is_some();
+        let is_gone = self.standing(only) == Standing::Silent && self.must_leave(only).is_some();
+        let is_lost = is_gone || self.is_former_voter(only);
         match need {
             Need::Move { mut hosts, unmet } if is_lost => {
                 hosts.retain(|host| *host != only);
@@ -257,6 +259,42 @@ impl Case<'_> {
                     .unwrap_or(Need::Move { hosts, unmet })
             }
             need => need,
+        }
+    }
+
+    /// Returns `true` for a silent host that has lost its vote in a move which was then undone.
+    fn is_former_voter(&self, host: NodeId) -> bool {
+        let votes = || {
+            self.view
+                .voters(self.copy, self.log)
+                .concat()
+                .contains(&host)
+        };
+        self.log.hosts.contains(&host) && self.standing(host) == Standing::Silent && !votes()
+    }
+
+    /// Replaces the former voters first, if a move would keep one. The leader cannot give a silent
+    /// host its vote back, so that move would be undone again and again.
+    fn without_former_voters(&self, need: Need) -> Need {
+        let unmet = match need {
+            Need::Move { hosts, unmet } if hosts.iter().any(|host| self.is_former_voter(*host)) => {
+                unmet
+            }
+            need => return need,
+        };
+        let mut hosts = self.log.hosts.clone();
+        hosts.retain(|host| !self.is_former_voter(*host));
+        while hosts.len() < self.log.hosts.len() {
+            let candidates = self.view.candidates(self.log);
+            let others = candidates.filter(|host| !hosts.contains(host));
+            match self.view.choose(others, &hosts, self.loads, self.failures) {
+                Some(new) => hosts.push(new),
+                None => return Need::Wait(unmet.with(Remedy::NoHost)),
+            }
+        }
+        Need::Move {
+            hosts: sorted(hosts),
+            unmet,
         }
     }
 

@@ -361,6 +361,19 @@ fn a_move_that_keeps_a_silent_host_waits_only_if_it_would_cost_a_working_copy() 
 }
 
 #[test]
+fn no_move_keeps_a_silent_host_that_has_lost_its_vote() {
+    // In the second case, a move that was undone has given the vote of host 3 to host 4.
+    for (voters, next) in [([1, 2, 3], [1, 3, 4]), ([1, 2, 4], [1, 2, 4])] {
+        let mut bench = Bench::new(&[1, 2, 3]);
+        bench.reports.retain(|host, _| ![3, 5].contains(host));
+        bench.progress(1, COPY).voters = vec![ids(&voters)];
+        assert_eq!(bench.run(10).len(), 0, "host 3 may still come back");
+        bench.order(Order::Host(NodeId(2), HostState::Draining));
+        assert_eq!(bench.run(10)[0], next, "{voters:?}");
+    }
+}
+
+#[test]
 fn a_log_is_not_replaced_while_silent_hosts_may_go_on_with_it() {
     let mut bench = Bench::new(&[3, 4, 5]);
     bench.run(1);

@@ -163,7 +163,13 @@ impl Serving {
         if self.purse <= 0 {
             return None;
         }
-        let asked = self.waiting.pop_front()?;
+        // Requests may overtake each other, and only the chunk at its first gap shows a receiver
+        // that its fetch advances.
+        let to = self.waiting.front()?.to;
+        let own = self.waiting.iter().enumerate();
+        let own = own.filter(|(_, asked)| asked.to == to);
+        let (first, _) = own.min_by_key(|(_, asked)| asked.offset)?;
+        let asked = self.waiting.remove(first)?;
         self.purse -= i64::from(asked.length);
         // Receivers take turns, because one that long gets nothing gives its fetch up.
         let waiting = self.waiting.make_contiguous();
@@ -295,6 +301,19 @@ mod tests {
             .filter_map(|second| serving.next(at(1000 * second)))
             .collect();
         assert_eq!(served, [piece(2, 0), piece(3, 0), piece(2, 1000)]);
+    }
+
+    #[test]
+    fn each_receiver_gets_its_first_gap_first() {
+        let mut serving = serving(2, 1000);
+        for asked in [piece(2, 2000), piece(3, 1000), piece(2, 1000), piece(3, 0)] {
+            serving.ask(at(0), asked);
+        }
+        let served: Vec<_> = (1..9)
+            .filter_map(|second| serving.next(at(1000 * second)))
+            .collect();
+        let in_order = [piece(2, 1000), piece(3, 0), piece(2, 2000), piece(3, 1000)];
+        assert_eq!(served, in_order);
     }
 
     #[test]
