@@ -4,6 +4,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt::{self, Debug};
+use core::ops::Range;
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -11,8 +12,8 @@ use serde::de::DeserializeOwned;
 
 use crate::disk_state::{DiskState, Restorer};
 use crate::typed::encoding::marked_cbor;
-use crate::typed::hash_of;
 use crate::typed::hashed::StoresHashes;
+use crate::typed::loose_hash_of;
 use crate::{Batch, EncodingError, Position, RequestError, Timestamp};
 
 /// A deterministic state machine. The same commands in the same order give the same state and the same replies.
@@ -44,6 +45,13 @@ pub trait StateMachine: Sized + Send + 'static {
     #[doc(hidden)]
     fn stores_hashes(&self) -> StoresHashes {
         StoresHashes::Never
+    }
+
+    /// Returns a fingerprint of the running program, if members with another one may have other
+    /// types for the commands.
+    #[doc(hidden)]
+    fn program(&self) -> Option<u64> {
+        None
     }
 
     /// Applies one command. It cannot fail: an invalid command gets a reply that says so.
@@ -146,7 +154,7 @@ pub trait StateMachine: Sized + Send + 'static {
     /// Decodes a reply from the table of sessions.
     #[doc(hidden)]
     fn read_stored_reply(&self, stored: &[u8]) -> Option<Self::Reply> {
-        marked_cbor(stored).or_else(|| postcard::from_bytes(stored).ok())
+        decode_stored_reply(stored)
     }
 
     /// Returns `true` if it knows that the old commands which it has run again have the results that
@@ -287,11 +295,24 @@ pub trait StateMachine: Sized + Send + 'static {
         false
     }
 
-    /// Returns `true` if equal states have different digests, so that a difference proves nothing.
-    /// It may take long. Only a machine that compares replies is asked, after a difference.
+    /// Finds out which digest the present state can rely on. It may take long. Only a machine that
+    /// compares replies is asked, after a difference.
     #[doc(hidden)]
-    fn digest_varies(&self) -> bool {
-        false
+    fn digest_fit(&self) -> DigestFit {
+        DigestFit::Exact
+    }
+
+    /// Returns a digest of the state as a start would read it, in which no order counts.
+    #[doc(hidden)]
+    fn loose_digest(&self) -> u64 {
+        self.digest()
+    }
+
+    /// Returns the [versions of the digest](Self::digest_version) that stand for former machines
+    /// whose logs this one cannot continue.
+    #[doc(hidden)]
+    fn lacked_digest_versions(&self) -> Range<u16> {
+        0..0
     }
 
     /// Applies a command for a machine that compares replies. It is one of a session if its reply
@@ -311,9 +332,26 @@ pub trait StateMachine: Sized + Send + 'static {
             Some(stored) => self.apply_in_session(at, command, stored, true),
             None => Some(self.apply(at, command)),
         };
-        let hash = reply.as_ref().map(hash_of);
+        let hash = reply.as_ref().map(loose_hash_of);
         (reply.filter(|_| is_awaited), hash)
     }
+}
+
+/// Decodes a reply that a session keeps without a hash.
+pub(crate) fn decode_stored_reply<R: DeserializeOwned>(stored: &[u8]) -> Option<R> {
+    marked_cbor(stored).or_else(|| postcard::from_bytes(stored).ok())
+}
+
+/// The digest that a state has on all members that have applied the same commands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DigestFit {
+    /// [`StateMachine::digest`].
+    Exact,
+    /// Only the loose one. The state shows a hash table as a list or a text, or its `Deserialize`
+    /// corrects it.
+    Loose,
+    /// Neither, for example because it shows a hash table in compressed form.
+    None,
 }
 
 /// Position and time of the command being applied.
@@ -390,6 +428,12 @@ pub trait SnapshotSource: Send + 'static {
         Ok(())
     }
 
+    /// Returns `true` if [`Self::prepare`] has found that a start reads another state than this.
+    #[doc(hidden)]
+    fn is_changed_by_reading(&self) -> bool {
+        false
+    }
+
     /// Returns the next chunk, or `None` at the end.
     ///
     /// Chunks have about `bytes_max` bytes and are never empty. A chunk may be larger if it holds one indivisible item.
@@ -411,6 +455,11 @@ impl MalformedSnapshot {
     #[doc(hidden)]
     pub const LATER_VERSION: Self =
         Self("a later version of the program wrote it: install that version");
+
+    #[doc(hidden)]
+    pub const FORMER_VERSION: Self = Self(
+        "another version of the program wrote it: register that one with `after`, or implement `upgrade`",
+    );
 
     #[doc(hidden)]
     pub const OTHER_TYPE: Self = Self(

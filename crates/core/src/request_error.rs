@@ -183,6 +183,15 @@ impl fmt::Debug for RequestError {
     }
 }
 
+impl Rejection {
+    /// Becomes [`RequestError::OTHER_TYPE`].
+    #[doc(hidden)]
+    pub const OTHER_TYPE: Self = match RequestError::OTHER_TYPE {
+        RequestError::TooLarge { bytes, limit } => Self::TooLarge { bytes, limit },
+        _ => unreachable!(),
+    };
+}
+
 impl From<Rejection> for RequestError {
     fn from(rejection: Rejection) -> Self {
         match rejection {

@@ -99,6 +99,12 @@ pub struct SenderInfo {
     /// Digest of the replies from before a start, which its replay has not reproduced.
     #[doc(hidden)]
     pub noted_replies: Option<StateDigest>,
+    /// `true` if it takes loose digests of its state, because exact ones would differ in any case.
+    #[doc(hidden)]
+    pub compares_loosely: bool,
+    /// Fingerprint of its program, if its machine is typed.
+    #[doc(hidden)]
+    pub program: Option<u64>,
 }
 
 /// Relation of a member to the receiver of its message. It lasts while the member's host is heard.
@@ -153,6 +159,8 @@ const RELATION: u8 = 39;
 const CAN_WAIT: u8 = 40;
 const READS_HASHES: u8 = 41;
 const STORES_HASHES: u8 = 42;
+const COMPARES_LOOSELY: u8 = 43;
+const PROGRAM: u8 = 44;
 const REPLIES: [u8; 3] = [45, 46, 47];
 const AGREED_REPLIES: [u8; 3] = [48, 49, 50];
 const NOTED_REPLIES: [u8; 3] = [51, 52, 53];
@@ -204,6 +212,8 @@ impl SenderInfo {
         put(CAN_WAIT, self.can_wait.then_some(1));
         put(READS_HASHES, self.reads_hashes.then_some(1));
         put(STORES_HASHES, self.stores_hashes.then_some(1));
+        put(COMPARES_LOOSELY, self.compares_loosely.then_some(1));
+        put(PROGRAM, self.program);
         for (tags, digest) in [
             (STATE, self.state),
             (AGREED, self.agreed),
@@ -299,6 +309,8 @@ impl SenderInfo {
             CAN_WAIT => self.can_wait = holds,
             READS_HASHES => self.reads_hashes = holds,
             STORES_HASHES => self.stores_hashes = holds,
+            COMPARES_LOOSELY => self.compares_loosely = holds,
+            PROGRAM => self.program = Some(number),
             _ if among(&STATE) => parts.state[part(&STATE)] = Some(number),
             _ if among(&AGREED) => parts.agreed[part(&AGREED)] = Some(number),
             _ if among(&REPLIES) => parts.replies[part(&REPLIES)] = Some(number),
@@ -389,6 +401,8 @@ mod tests {
             can_wait: true,
             reads_hashes: true,
             stores_hashes: true,
+            compares_loosely: true,
+            program: Some(9),
         }
     }
 
@@ -432,6 +446,7 @@ mod tests {
             &[36, 1, 5, 37, 2, 0, 1],
             &[38, 1, 3, 39, 1, 2, 40, 1, 1],
             &[41, 1, 1, 42, 1, 1],
+            &[43, 1, 1, 44, 1, 9],
             &[12, 1, 9, 13, 1, 1, 14, 2, 1, 2],
             &[15, 1, 8, 16, 1, 2, 17, 0],
             &[45, 1, 1, 46, 1, 4, 47, 1, 5],

@@ -109,6 +109,7 @@ pub use self::status::ReplicaStatus;
 use self::view::LogView;
 use self::write::early_commit::EarlyCommits;
 use self::write::notices::Notices;
+use self::write::programs::Programs;
 use self::write::queue::Writes;
 use self::write::throttle::Throttle;
 use self::write::versions::Versions;
@@ -140,6 +141,7 @@ pub struct Replica<L: ReplicatedLog, S: StateMachine> {
     notices: Notices<L::Message>,
     early_commits: EarlyCommits,
     versions: Versions,
+    programs: Programs,
     /// Whether each member that was heard reads values with a hash.
     hash_readers: MemberMap<bool>,
     disks: Disks,
@@ -223,6 +225,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             notices: Notices::default(),
             early_commits: EarlyCommits::default(),
             versions: Versions::default(),
+            programs: Programs::default(),
             hash_readers: MemberMap::new(),
             disks: Disks::default(),
             rest: rest::Rest::default(),
@@ -241,7 +244,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.name_all_concerns();
         }
         match event {
-            Event::Tick => self.on_tick(now, out),
+            Event::Tick => {
+                self.on_tick(now, out);
+                self.release_checked(clock, out);
+            }
             Event::Receive { from, parcel } => {
                 self.on_parcel(clock, (from, &SenderInfo::default()), parcel, out);
             }

@@ -117,6 +117,21 @@ pub enum ReplicaMessage<M> {
         /// Time before the next automatic leadership transfer.
         rest: TransferCooldown,
     },
+    /// Asks a voter with another program whether it can read commands that the leader is about to
+    /// propose. Only a member that has named its program gets it.
+    Check {
+        /// Number of the question, repeated in the answer.
+        number: Serial,
+        /// Commands.
+        batch: Batch,
+    },
+    /// Answers [`ReplicaMessage::Check`].
+    Checked {
+        /// Number of the question.
+        number: Serial,
+        /// `false` if the sender would halt at one of the commands.
+        is_readable: bool,
+    },
 }
 
 impl<M: Message> ReplicaMessage<M> {
@@ -124,8 +139,9 @@ impl<M: Message> ReplicaMessage<M> {
     pub fn is_bulk(&self) -> bool {
         match self {
             Self::Log(message) => message.is_bulk(),
-            Self::Forward { .. } | Self::Chunk { .. } => true,
+            Self::Forward { .. } | Self::Check { .. } | Self::Chunk { .. } => true,
             Self::Refused { .. }
+            | Self::Checked { .. }
             | Self::ReadAt { .. }
             | Self::ReadFrom { .. }
             | Self::ChunkRequest { .. }
@@ -191,7 +207,9 @@ impl Envelope for ReplicaEnvelope {
             Order { epoch, number, order },
             Ordered { number, answer },
             Health { round, health, rest },
-            HealthSeen { round, health, rest }
+            HealthSeen { round, health, rest },
+            Check { number, batch },
+            Checked { number, is_readable }
         }
     }
 }
@@ -201,6 +219,7 @@ impl<M: VisitBatches> VisitBatches for ReplicaMessage<M> {
         match self {
             Self::Log(message) => message.batches(visit),
             Self::Forward { batch, .. }
+            | Self::Check { batch, .. }
             | Self::Chunk {
                 data: Some(batch), ..
             } => visit(batch),
@@ -212,6 +231,7 @@ impl<M: VisitBatches> VisitBatches for ReplicaMessage<M> {
         match self {
             Self::Log(message) => message.batches_mut(visit),
             Self::Forward { batch, .. }
+            | Self::Check { batch, .. }
             | Self::Chunk {
                 data: Some(batch), ..
             } => visit(batch),

@@ -45,7 +45,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.on_relation(now, (from, info), &parcel);
         self.on_version(from, &parcel, info);
         self.on_hashes(from, &parcel, info);
+        self.on_program(from, &parcel, info);
         self.share_doubt(info, out);
+        if info.compares_loosely {
+            self.compare_loosely();
+        }
         let view = LogView::new(&self.config, &self.log, &self.leading);
         self.comparison
             .on_digests(&view, &self.condition, from, info);
@@ -100,6 +104,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 batch,
             } => self.on_forward(clock, (from, epoch, attempt), batch, out),
             ReplicaMessage::Refused { attempt, why } => self.on_refused(now, attempt, why, out),
+            ReplicaMessage::Check { number, batch } => self.on_check(from, number, &batch, out),
+            ReplicaMessage::Checked {
+                number,
+                is_readable,
+            } => self.on_checked(clock, number, is_readable, out),
             ReplicaMessage::ReadAt { round, lease } => {
                 self.on_question(clock, from, Question::of(round, lease, info), out);
             }
@@ -181,6 +190,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 && !self.leads()
                 && self.writes.open().0 == 0,
             generation: self.generation(),
+            program: self.state.machine.program(),
             ..SenderInfo::default()
         };
         self.returning.describe(&view, &mut info);

@@ -28,6 +28,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         first.add(self.comparison.deadline());
         first.add(self.promotions.deadline());
         first.add(self.version_deadline());
+        first.add(self.programs.deadline());
         first.add(self.is_generation_due().then_some(Instant::ZERO));
         first.add(self.takeover_deadline());
         first.add(self.health.deadline());

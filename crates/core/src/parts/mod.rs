@@ -43,6 +43,7 @@ pub use window::{Limit, Window};
 
 pub use crate::codec::append;
 pub use crate::digest::mix;
+pub use crate::machine::DigestFit;
 pub use crate::time::{Earliest, earlier, earliest, pop_due};
 pub use crate::typed::crossing::{Crossable, cross};
 pub use crate::typed::encoding::{marked_cbor, switch_to};

@@ -232,7 +232,7 @@ where
     Ok(read)
 }
 
-fn hashed_postcard<T>(value: &T, bytes: &mut Vec<u8>) -> Result<(), EncodingError>
+pub(super) fn hashed_postcard<T>(value: &T, bytes: &mut Vec<u8>) -> Result<(), EncodingError>
 where
     T: Serialize + DeserializeOwned,
 {

@@ -2,6 +2,10 @@
 //!
 //! Logs, snapshots and backups store these hashes, so the calculation must never change.
 
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use core::any::type_name;
+
 use serde::ser::{self, Serialize, Serializer};
 
 /// Returns a hash of the names of fields and variants in `value`, and of their values.
@@ -14,7 +18,19 @@ pub fn hash_of<T: Serialize + ?Sized>(value: &T) -> u64 {
     observe(value, ())
 }
 
-/// Does the same, and tells `observer` what the hash does not show.
+/// Does the same, but the order within a `Vec`, a `VecDeque` and a slice counts.
+pub(super) fn exact_hash_of<T: Serialize + ?Sized>(value: &T) -> u64 {
+    observe(value, Exact)
+}
+
+/// Does what [`hash_of`] does, but the order of the bytes within a text does not count either. So a
+/// `HashMap` that a type shows as a text, for example as JSON, has one hash.
+#[inline]
+pub fn loose_hash_of<T: Serialize + ?Sized>(value: &T) -> u64 {
+    observe(value, Loose)
+}
+
+/// Does what [`hash_of`] does, and tells `observer` what the hash does not show.
 #[inline]
 pub(super) fn observe<T: Serialize + ?Sized>(value: &T, observer: impl Observer) -> u64 {
     value.serialize(Hasher(observer)).unwrap_or(0)
@@ -24,6 +40,10 @@ pub(super) fn observe<T: Serialize + ?Sized>(value: &T, observer: impl Observer)
 pub(super) trait Observer: Copy {
     /// `false` leaves out all calculations, and the result is zero.
     const NEEDS_HASH: bool = true;
+    /// `true` if the order within lists counts.
+    const KEEPS_LIST_ORDER: bool = false;
+    /// `true` if the order within texts and strings of bytes counts.
+    const KEEPS_TEXT_ORDER: bool = true;
 
     /// Gets the name of each variant.
     fn on_variant(self, _name: Name) {}
@@ -36,6 +56,36 @@ pub(super) trait Observer: Copy {
 }
 
 impl Observer for () {}
+
+#[derive(Clone, Copy)]
+struct Exact;
+
+impl Observer for Exact {
+    const KEEPS_LIST_ORDER: bool = true;
+}
+
+#[derive(Clone, Copy)]
+struct Loose;
+
+impl Observer for Loose {
+    const KEEPS_TEXT_ORDER: bool = false;
+}
+
+/// Returns `true` if `I` refers to a collection that keeps its order. serde shows all collections
+/// alike, so only the name of the type tells.
+#[inline]
+fn is_list<I>() -> bool {
+    // The compiler supplies both names, so their form does not matter.
+    let is_like = |list: Name| {
+        let beginning = list
+            .strip_suffix("()>")
+            .or_else(|| list.strip_suffix("()]"));
+        beginning.is_some_and(|beginning| type_name::<I>().starts_with(beginning))
+    };
+    is_like(type_name::<&Vec<()>>())
+        || is_like(type_name::<&VecDeque<()>>())
+        || is_like(type_name::<&[()]>())
+}
 
 /// Returns the hash of a name that an [`Observer`] has got.
 #[inline]
@@ -83,6 +133,29 @@ fn of_bytes<O: Observer>(seed: u64, bytes: &[u8]) -> u64 {
         .iter()
         .fold(1, |word, byte| word << 8 | u64::from(*byte));
     mix::<O>(hash, last)
+}
+
+/// A well-mixed number for each byte, from the generator `SplitMix64`.
+static BYTE_HASHES: [u64; 256] = {
+    let mut hashes = [0; 256];
+    let mut byte = 0;
+    while byte < hashes.len() {
+        let mut hash = (byte as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        hashes[byte] = hash ^ (hash >> 31);
+        byte += 1;
+    }
+    hashes
+};
+
+#[inline]
+fn of_text<O: Observer>(seed: u64, bytes: &[u8]) -> u64 {
+    if O::KEEPS_TEXT_ORDER {
+        return of_bytes::<O>(seed, bytes);
+    }
+    let hashes = bytes.iter().map(|byte| BYTE_HASHES[usize::from(*byte)]);
+    mix::<O>(seed, hashes.fold(0, u64::wrapping_add))
 }
 
 #[inline]
@@ -207,12 +280,12 @@ impl<O: Observer> Serializer for Hasher<O> {
 
     #[inline]
     fn serialize_str(self, text: &str) -> Hashed {
-        Ok(of_bytes::<O>(seed::TEXT, text.as_bytes()))
+        Ok(of_text::<O>(seed::TEXT, text.as_bytes()))
     }
 
     #[inline]
     fn serialize_bytes(self, bytes: &[u8]) -> Hashed {
-        Ok(of_bytes::<O>(seed::BYTES, bytes))
+        Ok(of_text::<O>(seed::BYTES, bytes))
     }
 
     #[inline]
@@ -261,6 +334,24 @@ impl<O: Observer> Serializer for Hasher<O> {
     #[inline]
     fn serialize_seq(self, _: Option<usize>) -> Hashed<Parts<O>> {
         Parts::begin(self, seed::SEQUENCE)
+    }
+
+    #[inline]
+    fn collect_seq<I>(self, elements: I) -> Hashed
+    where
+        I: IntoIterator,
+        I::Item: Serialize,
+    {
+        let keeps_order = O::KEEPS_LIST_ORDER && is_list::<I>();
+        let mut parts = Parts::begin(self, seed::SEQUENCE)?;
+        for element in elements {
+            if keeps_order {
+                parts.add_in_order(&element)?;
+            } else {
+                parts.add_under(seed::SEQUENCE, &element)?;
+            }
+        }
+        ser::SerializeSeq::end(parts)
     }
 
     #[inline]
@@ -393,7 +484,7 @@ mod tests {
 
     use serde::Serialize;
 
-    use super::hash_of;
+    use super::{VecDeque, exact_hash_of, hash_of, loose_hash_of};
 
     #[derive(Serialize)]
     struct Account {
@@ -452,6 +543,27 @@ mod tests {
             (map, (0..99).collect::<HashSet<u8>>())
         };
         assert_eq!(hash_of(&tables()), hash_of(&tables()));
+        assert_eq!(exact_hash_of(&tables()), exact_hash_of(&tables()));
+    }
+
+    #[test]
+    fn the_exact_hash_has_the_order_of_lists() {
+        let exact = exact_hash_of(&vec![1, 2]);
+        // Journals and archives store it.
+        assert_eq!(exact, 0x2073_ef69_29c9_fe38);
+        assert_ne!(exact, exact_hash_of(&vec![2, 1]));
+        assert_eq!(exact, exact_hash_of(&VecDeque::from([1, 2])));
+        assert_eq!(exact, exact_hash_of(&[1, 2][..]));
+    }
+
+    #[test]
+    fn the_loose_hash_has_the_bytes_of_a_text_without_their_order() {
+        let loose = loose_hash_of("{a:1,b:2}");
+        // Journals, snapshots and archives store it.
+        assert_eq!(loose, 0x0635_8fb2_fd5f_1012);
+        assert_eq!(loose, loose_hash_of("{b:2,a:1}"));
+        assert_ne!(loose, loose_hash_of("{a:1,b:3}"));
+        assert_ne!(loose_hash_of("ad"), loose_hash_of("bc"));
     }
 
     #[test]

@@ -41,8 +41,8 @@ pub(super) fn value_header<T: Serialize>(read_back: &T) -> [u8; VALUE_HEADER_BYT
     header
 }
 
-pub(super) fn state_header<T: Serialize>(read_back: &T) -> Bytes {
-    [*STATE, hash_of(read_back).to_le_bytes()].concat().into()
+pub(super) fn state_header(hash: u64) -> Bytes {
+    [*STATE, hash.to_le_bytes()].concat().into()
 }
 
 fn short_hash<T: Serialize>(value: &T) -> u32 {

@@ -18,6 +18,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::fmt::Debug;
+use core::ops::Range;
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -25,11 +26,12 @@ use serde::de::DeserializeOwned;
 
 use self::chunks::{Chunks, Reader};
 pub use self::encoding::{Encoding, EncodingError, decode_command, encode_command};
-pub use self::hash::hash_of;
+use self::hash::exact_hash_of;
+pub use self::hash::{hash_of, loose_hash_of};
 use self::hashed::StoresHashes;
 use self::serialized::Head;
 pub use self::serialized::Serialized;
-use crate::machine::{ApplyContext, MalformedSnapshot, StateMachine};
+use crate::machine::{ApplyContext, DigestFit, MalformedSnapshot, StateMachine};
 use crate::{Position, RequestError, Timestamp};
 
 /// A [`StateMachine`] with commands of a serializable type, which needs nothing but [`apply`](Self::apply).
@@ -100,7 +102,7 @@ pub trait TypedStateMachine: Clone + Serialize + DeserializeOwned + Send + 'stat
     /// deterministic, and a release that gives old commands other results.
     ///
     /// Members compare hashes of their replies and states, and a start compares its replay with the
-    /// former results. The order within maps and sequences does not count, so a `HashMap` is fine.
+    /// former results. The order within maps and sets does not count, so a `HashMap` is fine.
     /// The cost for each command does not grow with the state.
     const COMPARED: bool = true;
 
@@ -131,9 +133,7 @@ pub trait TypedStateMachine: Clone + Serialize + DeserializeOwned + Send + 'stat
     /// [`MalformedSnapshot`] if `state` is not a state of that version.
     fn upgrade(version: u16, state: &[u8]) -> Result<Self, MalformedSnapshot> {
         let former = encoding::marked_cbor(state).filter(|_| version < Self::VERSION);
-        former.ok_or(MalformedSnapshot(
-            "another version of the program wrote it: register that one with `after`, or implement `upgrade`",
-        ))
+        former.ok_or(MalformedSnapshot::FORMER_VERSION)
     }
 
     /// Returns the version as which the machine behaves: that of the last [`on_switch`](Self::on_switch), or the one before
@@ -270,6 +270,30 @@ impl<T: TypedStateMachine> StateMachine for T {
         );
     }
 
+    fn apply_in_session(
+        &mut self,
+        at: ApplyContext,
+        command: &[u8],
+        stored: &mut Vec<u8>,
+        is_awaited: bool,
+    ) -> Option<T::Reply> {
+        let reply = StateMachine::apply(self, at, command);
+        // The command decides, so that all members keep replies of the same length.
+        let needs_hash = hashed::has_hash(named::split_version(command).1);
+        if !needs_hash || encoding::hashed_postcard(&reply, stored).is_err() {
+            stored.clear();
+            Self::store_reply(&reply, stored);
+        }
+        is_awaited.then_some(reply)
+    }
+
+    fn read_stored_reply(&self, stored: &[u8]) -> Option<T::Reply> {
+        match hashed::split_value(stored) {
+            Some((hash, postcard)) => hashed::decode(hash, postcard),
+            None => crate::machine::decode_stored_reply(stored),
+        }
+    }
+
     fn store_reply(reply: &T::Reply, stored: &mut Vec<u8>) {
         // The bytes count for the digest, so they differ between encodings only where they must.
         let encoded = if const { matches!(T::ENCODING, Encoding::Cbor) } {
@@ -322,22 +346,50 @@ impl<T: TypedStateMachine> StateMachine for T {
     }
 
     fn digest_version(&self) -> Option<u16> {
-        // Up to Quorate 0.1.5, the plain version stood for another calculation.
-        T::COMPARED.then_some(T::VERSION ^ (1 << 15))
+        T::COMPARED.then_some(digest_version_of(T::VERSION))
+    }
+
+    fn lacked_digest_versions(&self) -> Range<u16> {
+        // Only the default `upgrade` has this error, and it reads no postcard.
+        let lacks_former = T::VERSION > 1
+            && T::ENCODING == Encoding::Postcard
+            && self.version_in_force() == T::VERSION
+            && T::upgrade(T::VERSION - 1, &[]).err() == Some(MalformedSnapshot::FORMER_VERSION);
+        digest_version_of(1)..digest_version_of(if lacks_former { T::VERSION } else { 1 })
     }
 
     /// Reads the whole state, which takes almost as long as a snapshot.
     fn digest(&self) -> u64 {
-        hash_of(self)
+        exact_hash_of(self)
+    }
+
+    /// Reads the state back, which takes as long as a snapshot.
+    fn loose_digest(&self) -> u64 {
+        let read = chunks::encode(T::ENCODING, T::VERSION, self).map(read_back::<T>);
+        match read {
+            Ok(Ok(read)) => loose_hash_of(&read),
+            _ => loose_hash_of(self),
+        }
     }
 
     fn compares_replies(&self) -> bool {
         T::COMPARED
     }
 
-    fn digest_varies(&self) -> bool {
+    fn digest_fit(&self) -> DigestFit {
         let encoded = T::COMPARED.then(|| chunks::encode(T::ENCODING, T::VERSION, self));
-        matches!(encoded, Some(Ok(chunks)) if hash_varies::<T>(&chunks))
+        let Some(Ok(chunks)) = encoded else {
+            return DigestFit::Exact;
+        };
+        let is_changed =
+            read_back::<T>(chunks.clone()).is_ok_and(|read| exact_hash_of(&read) != self.digest());
+        if !is_changed && !hash_varies::<T>(&chunks, exact_hash_of) {
+            DigestFit::Exact
+        } else if hash_varies::<T>(&chunks, loose_hash_of) {
+            DigestFit::None
+        } else {
+            DigestFit::Loose
+        }
     }
 
     fn digest_exceeds(&self, bytes: u64) -> bool {
@@ -348,6 +400,11 @@ impl<T: TypedStateMachine> StateMachine for T {
         let mut marked = encoding::to_cbor(self).ok()?;
         Some(marked.split_off(encoding::CBOR.len()))
     }
+}
+
+const fn digest_version_of(version: u16) -> u16 {
+    // Up to Quorate 0.1.5, the plain version stood for another calculation.
+    version ^ (1 << 15)
 }
 
 fn decode_state<T: TypedStateMachine>(reader: &mut Reader<'_>) -> Result<T, String> {
@@ -366,13 +423,13 @@ fn decode_hashed<T: TypedStateMachine>(hash: u64, reader: &mut Reader<'_>) -> Op
     }
     // The chunks that were read are freed by now.
     let chunks = chunks::encode(Encoding::Postcard, T::VERSION, &state).ok()?;
-    hash_varies::<T>(&chunks).then_some(state)
+    hash_varies::<T>(&chunks, hash_of).then_some(state)
 }
 
 /// Returns `true` if the states that are decoded from these chunks do not all have one hash.
-fn hash_varies<T: TypedStateMachine>(chunks: &Chunks) -> bool {
+fn hash_varies<T: TypedStateMachine>(chunks: &Chunks, hash: fn(&T) -> u64) -> bool {
     let length = chunks.iter().map(Bytes::len).sum();
-    let hash_again = || read_back::<T>(chunks.clone()).map(|again| hash_of(&again));
+    let hash_again = || read_back::<T>(chunks.clone()).map(|again| hash(&again));
     hashed::varies(length, hash_again)
 }
 
@@ -395,7 +452,7 @@ fn decode_for<T: TypedStateMachine>(command: &[u8]) -> Option<T::Command> {
 }
 
 /// Encodes a state of the present version, and checks that a start can read it.
-fn encode_checked<T: TypedStateMachine>(head: Head, state: &T) -> Result<Chunks, String> {
+fn encode_checked<T: TypedStateMachine>(head: &mut Head, state: &T) -> Result<Chunks, String> {
     /// Size up to which the chunks are kept during the check, in bytes. A larger state is encoded
     /// twice, so that its bytes and its decoded copy need memory only in turn.
     const KEPT_BYTES_MAX: usize = 16 << 20;
@@ -404,18 +461,19 @@ fn encode_checked<T: TypedStateMachine>(head: Head, state: &T) -> Result<Chunks,
     let chunks = encode()?;
     let kept = (chunks.len() <= KEPT_BYTES_MAX / chunks::CHUNK_BYTES).then(|| chunks.clone());
     let read = shape::check(T::ENCODING, state, read_back(chunks))?;
-    let has_hash = head.may_have_hash && T::IS_HASHED && T::ENCODING == Encoding::Postcard;
-    let header = has_hash.then(|| hashed::state_header(&read));
+    // CBOR has the names itself, and the check above refuses a state that it changes.
+    let hash = (T::IS_HASHED && T::ENCODING == Encoding::Postcard).then(|| hash_of(&read));
     drop(read);
+    head.is_changed_by_reading = T::COMPARED && hash.is_some_and(|hash| hash != hash_of(state));
     let mut chunks = kept.map_or_else(encode, Ok)?;
-    if let Some(header) = header {
-        chunks::insert_header(&mut chunks, header);
+    if let Some(hash) = hash.filter(|_| head.may_have_hash) {
+        chunks::insert_header(&mut chunks, hashed::state_header(hash));
     }
     Ok(chunks)
 }
 
 /// Encodes a state in the form of the version in force, and checks that a start can read it.
-fn encode_state<T: TypedStateMachine>(head: Head, state: &T) -> Result<Chunks, EncodingError> {
+fn encode_state<T: TypedStateMachine>(head: &mut Head, state: &T) -> Result<Chunks, EncodingError> {
     let version = head.version;
     if version == T::VERSION {
         return encode_checked(head, state).map_err(|cause| T::ENCODING.error::<T>(&cause));

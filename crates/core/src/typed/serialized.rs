@@ -11,7 +11,7 @@ use super::{Encoding, EncodingError};
 use crate::{MalformedSnapshot, SnapshotSource};
 
 /// Function that encodes a state behind its head.
-type Encode<T> = fn(Head, &T) -> Result<Chunks, EncodingError>;
+type Encode<T> = fn(&mut Head, &T) -> Result<Chunks, EncodingError>;
 
 /// Header that precedes the state in a snapshot.
 #[derive(Clone, Copy, Debug)]
@@ -19,6 +19,8 @@ pub(super) struct Head {
     pub(super) version: u16,
     /// `true` if all readers know hashes.
     pub(super) may_have_hash: bool,
+    /// `true` once the state is known to be decoded as another one.
+    pub(super) is_changed_by_reading: bool,
 }
 
 /// Snapshot of a state that is serialized as a whole, by the thread that writes it to disk.
@@ -46,6 +48,7 @@ impl<T: Serialize> Serialized<T> {
             head: Head {
                 version,
                 may_have_hash: false,
+                is_changed_by_reading: false,
             },
             state: Some(state),
             encode,
@@ -77,10 +80,14 @@ impl<T: Serialize + Send + 'static> SnapshotSource for Serialized<T> {
 
     fn prepare(&mut self) -> Result<(), EncodingError> {
         if let Some(state) = &self.state {
-            self.rest = (self.encode)(self.head, state)?;
+            self.rest = (self.encode)(&mut self.head, state)?;
             self.state = None;
         }
         Ok(())
+    }
+
+    fn is_changed_by_reading(&self) -> bool {
+        self.head.is_changed_by_reading
     }
 
     fn next_chunk(&mut self, bytes_max: usize) -> Option<Bytes> {

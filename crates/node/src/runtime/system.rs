@@ -3,6 +3,8 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
+use std::io::Read;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -64,18 +66,29 @@ pub fn boot() -> Option<u64> {
     Some((id >> 64) as u64 ^ id as u64)
 }
 
-/// Returns a fingerprint of the running program: the size and the time of its file. Blocks.
+/// Returns a fingerprint of the running program, which is the same on all hosts that run copies of
+/// one file. The first call blocks.
 pub fn program() -> u64 {
+    // The file may be replaced while the process runs.
+    static OF_FILE: LazyLock<u64> = LazyLock::new(|| read_program().unwrap_or(0));
+
     #[cfg(feature = "simulation")]
     if let Some(process) = Process::current() {
         return process.program;
     }
-    let Ok(file) = std::env::current_exe().and_then(std::fs::metadata) else {
-        return 0;
-    };
-    let changed = file.modified().ok();
-    let changed = changed.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
-    file.len().rotate_left(32) ^ changed.unwrap_or_default().as_secs()
+    *OF_FILE
+}
+
+/// Returns the length of the program's file, with a checksum of its beginning. The linker puts the
+/// id of the build there.
+fn read_program() -> std::io::Result<u64> {
+    const BEGINNING_BYTES: u64 = 1 << 20;
+
+    let file = std::fs::File::open(std::env::current_exe()?)?;
+    let length = file.metadata()?.len();
+    let mut beginning = Vec::new();
+    file.take(BEGINNING_BYTES).read_to_end(&mut beginning)?;
+    Ok(length.rotate_left(32) ^ u64::from(crc32c::crc32c(&beginning)))
 }
 
 #[cfg(any(target_os = "linux", target_os = "macos"))]

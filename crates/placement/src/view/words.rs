@@ -88,6 +88,11 @@ fn is_fault_of_program(why: &str) -> bool {
     is_blamed(why) || why.contains("panicked")
 }
 
+/// Returns `true` if a copy has halted at a sound command, for which its program lacks the type.
+fn lacks_type(why: &str) -> bool {
+    why.contains("with `after`") || why.contains("differs from the type that wrote")
+}
+
 /// Returns the step for a copy that may have been blamed for a kill.
 fn retry(log: LogId, why: &str) -> Option<Step> {
     is_blamed(why).then_some(Step::Retry(log))
@@ -104,6 +109,9 @@ fn leave_halt(log: LogId, hosts: &Hosts, why: &str) -> impl Iterator<Item = Step
 table! {
     impl Trouble(log: LogId, hosts: &Hosts, is_shared: bool);
     ---
+    Self::Halted { why, .. } if lacks_type(why) => "halted", "the copy on {hosts} has failed: {why}",
+        by_hand: "restart {hosts} with the release that has written this command. Keep the \
+               directories: no data is lost";
     Self::Halted { why, .. } if is_shared => "halted", "it has failed on {hosts}: {why}",
         steps: leave_halt(log, hosts, why);
     Self::Halted { why, .. } if is_fault_of_program(why) => "halted",

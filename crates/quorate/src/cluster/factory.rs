@@ -128,6 +128,7 @@ impl Constructors {
             guard: Arc::default(),
             hosts_read_hashes: Arc::default(),
             accepts_other_results: false,
+            program: None,
             versions: None,
             conversions: Arc::default(),
         }
@@ -145,6 +146,8 @@ pub(super) struct Factory {
     /// `true` once the catalog says that all hosts read values with a hash.
     pub(super) hosts_read_hashes: Arc<AtomicBool>,
     pub(super) accepts_other_results: bool,
+    /// Fingerprint of the program, if its machines run in a log.
+    pub(super) program: Option<u64>,
     /// `None` if no catalog is at hand.
     versions: Option<NamedVersions>,
     /// Number of times that one of its machines has changed its type.

@@ -7,11 +7,12 @@
 use std::any::Any;
 use std::collections::VecDeque;
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use quorate_core::parts::{StoresHashes, split_version};
+use quorate_core::parts::{DigestFit, StoresHashes, split_version};
 use quorate_core::{
     ApplyContext, Batch, EncodingError, MalformedSnapshot, Position, RequestError, Restorer,
     SnapshotSource, StateMachine, Timestamp,
@@ -226,6 +227,7 @@ macro_rules! erase {
             fn command_version(&self) -> u16;
             fn advance(&mut self, time: Timestamp);
             fn digest(&self) -> u64;
+            fn loose_digest(&self) -> u64;
             fn snapshot(&self) -> Box<dyn SnapshotSource>;
             fn on_replace(&mut self, former: &mut dyn DynMachine);
             fn has_disk_state(&mut self) -> bool;
@@ -303,6 +305,10 @@ macro_rules! erase {
 
             fn digest(&self) -> u64 {
                 self.0.digest()
+            }
+
+            fn loose_digest(&self) -> u64 {
+                self.0.loose_digest()
             }
 
             fn snapshot(&self) -> Box<dyn SnapshotSource> {
@@ -433,6 +439,14 @@ macro_rules! erase {
                 digest
             }
 
+            fn loose_digest(&self) -> u64 {
+                self.slowly(|| self.inner.loose_digest())
+            }
+
+            fn program(&self) -> Option<u64> {
+                self.factory.program.filter(|_| self.inner.stores_hashes() != StoresHashes::Never)
+            }
+
             fn snapshot(&self) -> AnySnapshot {
                 AnySnapshot {
                     source: self.slowly(|| self.inner.snapshot()),
@@ -476,7 +490,8 @@ erase! {
     fn wakeup(&self) -> Option<Timestamp>;
     fn digest_version(&self) -> Option<u16>;
     fn compares_replies(&self) -> bool;
-    fn digest_varies(&self) -> bool;
+    fn digest_fit(&self) -> DigestFit;
+    fn lacked_digest_versions(&self) -> Range<u16>;
     fn digest_exceeds(&self, bytes: u64) -> bool;
     fn state_as_cbor(&self) -> Option<Vec<u8>>;
     mut:
@@ -526,6 +541,10 @@ impl SnapshotSource for Buffered {
 impl SnapshotSource for AnySnapshot {
     fn add_hash(&mut self) {
         self.source.add_hash();
+    }
+
+    fn is_changed_by_reading(&self) -> bool {
+        self.source.is_changed_by_reading()
     }
 
     fn prepare(&mut self) -> Result<(), EncodingError> {

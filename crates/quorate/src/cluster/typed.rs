@@ -255,6 +255,7 @@ impl Program for Typed {
                 accepted.has(&opening.kind, kind.version, constructors.build())
             });
             factory.hosts_read_hashes = hosts_read_hashes;
+            factory.program = Some(quorate_node::runtime::system::program());
             let factory = Arc::new(factory.guarded_by(guard).with_versions(versions));
             if let Some(folders) = factory.folders() {
                 host.keep_space_of(Arc::downgrade(folders));

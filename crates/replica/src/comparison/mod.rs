@@ -51,6 +51,8 @@ const UNSEEN_MAX: Duration = Duration::from_secs(1);
 
 /// Bit in the version of a digest that leaves out the replies in the sessions.
 const WITHOUT_SESSIONS: u64 = 1 << 63;
+/// Bit in the version of a loose digest.
+const LOOSE: u64 = 1 << 62;
 
 /// What a digest covers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -80,9 +82,11 @@ pub(super) struct Comparison {
     replies: Digests,
     schedule: Schedule,
     pub(super) notes: Notes,
-    /// `true` if equal states of the machine have different digests, so that nothing is compared.
+    /// `true` if equal states of the machine have different digests, so that it takes loose ones.
+    is_loose: bool,
+    /// `true` if those differ, too, so that nothing is compared.
     is_exempt: bool,
-    /// `true` if that is known not to be the cause of the present difference.
+    /// `true` if those causes were looked for in the present difference.
     is_examined: bool,
     /// Subject in which this member has last differed from the majority.
     failed: Subject,
@@ -222,6 +226,7 @@ impl Comparison {
         info.replies = self.replies.own();
         info.replies
             .take_if(|_| !is_shown || condition.is_unconfirmed());
+        info.compares_loosely = self.is_loose;
         info.noted_replies = self.notes.to_pass_on();
         if condition.is_unconfirmed() {
             info.state = Some(StateDigest::WITHHELD);
@@ -439,7 +444,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let Some(version) = version.filter(|_| !self.comparison.is_exempt) else {
             return false;
         };
-        let of_machine = self.state.machine.digest();
+        if self.state.bookkeeping.is_changed_by_reading {
+            self.compare_loosely();
+        }
+        let is_loose = self.comparison.is_loose;
+        let of_machine = self.digest_of_machine(is_loose);
         let book = &self.state.bookkeeping;
         let compares_replies = book.replies.is_some();
         // Without elections, entries can be lost and replaced by others at the same index.
@@ -452,11 +461,22 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if compares_replies {
             own.version ^= WITHOUT_SESSIONS;
         }
+        if is_loose {
+            own.version ^= LOOSE;
+        }
         if !self.comparison.is_withheld() {
-            self.comparison.notes.state = self.note_of_state(version, of_machine);
+            self.comparison.notes.state = self.note_of_state(version, is_loose, of_machine);
         }
         self.comparison.due |= self.comparison.digests.take(own);
         true
+    }
+
+    fn digest_of_machine(&self, is_loose: bool) -> u64 {
+        if is_loose {
+            self.state.machine.loose_digest()
+        } else {
+            self.state.machine.digest()
+        }
     }
 
     /// Compares the states after new digests, and repairs this member's if it differs from that of the majority.

@@ -9,13 +9,13 @@
 //! 4. The notes may be wrong themselves, after faulty memory. So the member serves again if a
 //!    majority of members without that doubt has its present results.
 
-use quorate_core::parts::mix;
+use quorate_core::parts::{DigestFit, mix};
 use quorate_core::{
     Committed, Instant, Participation, Position, ReplayNotes, ReplicatedLog, StateDigest,
     StateMachine,
 };
 
-use super::Subject;
+use super::{LOOSE, Subject};
 use crate::Replica;
 use crate::event::Effects;
 
@@ -178,13 +178,18 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Returns the note for the present state, whose machine has this digest.
-    pub(super) fn note_of_state(&self, version: u16, digest: u64) -> Option<StateDigest> {
+    pub(super) fn note_of_state(
+        &self,
+        version: u16,
+        is_loose: bool,
+        digest: u64,
+    ) -> Option<StateDigest> {
         let book = &self.state.bookkeeping;
         // Only a state that has got the same inputs has to be the same.
         let inputs = [
             book.time.0,
             book.switched.map_or(0, u64::from),
-            version.into(),
+            u64::from(version) | if is_loose { LOOSE } else { 0 },
         ];
         Some(StateDigest {
             at: self.state.applied,
@@ -244,7 +249,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             }
             return false;
         };
-        if self.exempt_if_digest_varies() {
+        if subject == Subject::Replies && self.fit_digests() == DigestFit::None {
             return false;
         }
         self.comparison.notes.contradicted = Some(subject);
@@ -252,11 +257,27 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         true
     }
 
-    fn contradicts_state(&self, note: &StateDigest) -> bool {
+    fn contradicts_state(&mut self, note: &StateDigest) -> bool {
+        let is_of = |version, is_loose| {
+            let own = self.note_of_state(version, is_loose, note.digest);
+            own.is_some_and(|own| own.is_comparable(note))
+        };
         let machine = &self.state.machine;
-        let version = machine.digest_version();
-        let own = version.and_then(|version| self.note_of_state(version, note.digest));
-        own.is_some_and(|own| own.is_comparable(note)) && machine.digest() != note.digest
+        let Some(version) = machine.digest_version() else {
+            return false;
+        };
+        if is_of(version, true) {
+            self.compare_loosely();
+            self.digest_of_machine(true) != note.digest && self.fit_digests() != DigestFit::None
+        } else if is_of(version, false) {
+            !self.state.bookkeeping.is_changed_by_reading
+                && machine.digest() != note.digest
+                && self.fit_digests() == DigestFit::Exact
+        } else {
+            // The version was raised, and nothing says how the former one goes over into it.
+            let mut lacked = machine.lacked_digest_versions();
+            lacked.any(|former| is_of(former, false) || is_of(former, true))
+        }
     }
 
     /// Stops waiting for notes whose entries the log has lost, as it can at `one` or `none`.

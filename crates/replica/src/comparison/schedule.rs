@@ -3,7 +3,8 @@
 //!
 //! The digest of the state may cost as much as a snapshot. So a large state gets one only when the
 //! weight of all commands passes a power of two that is no smaller than the state. That weight is
-//! replicated, so all members choose the same log indexes.
+//! replicated, so all members choose the same log indexes. Up to a limit, time pays for a digest,
+//! too, at the rate at which a small state is read.
 
 use core::time::Duration;
 
@@ -16,6 +17,10 @@ use crate::event::Effects;
 
 /// Size up to which a state gets a digest whenever the replies do, in bytes.
 const SMALL_BYTES: u64 = 64 << 10;
+/// Bytes of state that each millisecond pays for.
+const PAID_BYTES_PER_MILLISECOND: u64 = 128;
+/// Size up to which time pays for a digest, in bytes. The log waits while its state is read.
+const PAID_BYTES_MAX: u64 = 8 << 20;
 /// Bytes of state for each microsecond between two digests that a member waits for.
 const AWAITED_BYTES_PER_MICROSECOND: u64 = 16;
 
@@ -26,6 +31,8 @@ pub(super) struct Schedule {
     pub(super) now: Instant,
     /// Time at which the log counts as quiet, so that the state as it is gets its digests.
     pub(super) quiet_at: Option<Instant>,
+    /// Size of state that the quiet up to that time pays for.
+    paid_by_quiet: u64,
     /// Weight of all commands at the end of the last interval.
     weight: u64,
     /// Size that the state was last seen to exceed, or zero.
@@ -36,6 +43,16 @@ impl Schedule {
     /// Lets digests follow soon, unless something else changes before.
     pub(super) fn await_quiet(&mut self) {
         self.quiet_at = Some(self.now + UNSEEN_MAX);
+        self.paid_by_quiet = UNSEEN_MAX.as_millis() as u64 * PAID_BYTES_PER_MILLISECOND;
+    }
+
+    /// Waits for as long again, if that can pay for a state which was too large so far.
+    fn await_longer_quiet(&mut self) {
+        if self.paid_by_quiet.max(self.exceeded) < PAID_BYTES_MAX {
+            let millis = self.paid_by_quiet / PAID_BYTES_PER_MILLISECOND;
+            self.quiet_at = Some(self.now + Duration::from_millis(millis));
+            self.paid_by_quiet = PAID_BYTES_MAX.min(2 * self.paid_by_quiet);
+        }
     }
 
     pub(super) const fn is_state_large(&self) -> bool {
@@ -57,7 +74,7 @@ impl Schedule {
         is_small
     }
 
-    /// Returns `true` if the commands, whose weight has grown by this `step`, pay for a digest.
+    /// Returns `true` if this `step` of weight or time pays for a digest.
     fn is_paid_for(&mut self, machine: &impl StateMachine, step: u64) -> bool {
         if self.is_small(machine) {
             return true;
@@ -70,13 +87,11 @@ impl Schedule {
         self.exceeded = if is_paid_for { SMALL_BYTES } else { step };
         is_paid_for
     }
+}
 
-    /// Returns the greatest power of two of which the weight has passed a multiple since the last
-    /// call, or zero.
-    fn step_to(&mut self, weight: u64) -> u64 {
-        let changed_bits = core::mem::replace(&mut self.weight, weight) ^ weight;
-        changed_bits.checked_ilog2().map_or(0, |bit| 1 << bit)
-    }
+/// Returns the greatest power of two with a multiple between both numbers, or zero.
+fn step_between(former: u64, present: u64) -> u64 {
+    (former ^ present).checked_ilog2().map_or(0, |bit| 1 << bit)
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
@@ -91,7 +106,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return;
         };
         self.comparison.due |= self.comparison.replies.take(replies.digest());
-        let step = self.comparison.schedule.step_to(replies.weight());
+        let former = core::mem::replace(&mut self.comparison.schedule.weight, replies.weight());
+        let paid_until = |time: Timestamp| time.0.wrapping_mul(PAID_BYTES_PER_MILLISECOND);
+        let of_time = step_between(paid_until(self.state.bookkeeping.time), paid_until(next));
+        let step = step_between(former, replies.weight()).max(of_time.min(PAID_BYTES_MAX));
         // A log that was quiet has this digest already.
         let last = self.comparison.digests.own();
         if last.is_some_and(|last| last.at == self.state.applied) || self.is_far_behind(next) {
@@ -131,8 +149,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.comparison.due |= self.comparison.replies.take(replies);
         // In a dispute, the writes have stopped, and the state of each member may decide it.
         let is_disputed = self.comparison.is_undecided();
-        if self.comparison.schedule.is_small(&self.state.machine) || is_disputed {
+        let schedule = &mut self.comparison.schedule;
+        let paid = schedule.paid_by_quiet;
+        if schedule.is_paid_for(&self.state.machine, paid) || is_disputed {
             self.take_state_digest();
+        } else {
+            schedule.await_longer_quiet();
         }
         if is_disputed || self.condition.is_wrong() {
             self.rest.spread_facts();

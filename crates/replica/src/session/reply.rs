@@ -6,8 +6,8 @@ use core::ops::Deref;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Longest reply that needs no allocation, in bytes.
-const SHORT_BYTES: usize = 22;
+/// Longest reply that needs no allocation, in bytes. The hash of a typed reply takes 12 of them.
+const SHORT_BYTES: usize = 30;
 
 /// Encoded reply. Every member keeps one for each command, and most are a few bytes long.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -34,6 +34,10 @@ pub(crate) struct Bookkeeping {
     /// `true` once the log [stores hashes](crate::hashes). Stored as a field, and not part of the digest.
     #[serde(skip)]
     pub(crate) has_hashes: bool,
+    /// `true` if the state is from a snapshot that its `Deserialize` has changed. The thread that
+    /// writes a snapshot finds that out, and adds the field.
+    #[serde(skip)]
+    pub(crate) is_changed_by_reading: bool,
     /// Version of the last switch. Stored as a field that older programs refuse.
     #[serde(skip)]
     pub(crate) switched: Option<u16>,
@@ -63,6 +67,7 @@ const AUTHOR: u8 = 3;
 /// The tags in between are those of [`Skipped`].
 const RESTORED_FROM: u8 = 7;
 const HAS_HASHES: u8 = 8;
+pub(super) const CHANGED_BY_READING: u8 = 9;
 const SWITCHED: u8 = fields::REQUIRED + 1;
 const SEALED: u8 = fields::REQUIRED + 2;
 const GENERATION: u8 = fields::REQUIRED + 3;
@@ -133,6 +138,7 @@ impl Bookkeeping {
                 AUTHOR => this.author = Some(NodeId(fields::number(value)?)),
                 RESTORED_FROM => this.restored_from = Some(fields::number(value)?),
                 HAS_HASHES => this.has_hashes = true,
+                CHANGED_BY_READING => this.is_changed_by_reading = true,
                 SWITCHED => this.switched = Some(fields::number(value)?.try_into().ok()?),
                 REPLACED_BY => this.replaced_by = Some(fields::number(value)?.try_into().ok()?),
                 SEALED => this.is_sealed = true,
@@ -184,6 +190,8 @@ mod tests {
         let hashed = Bookkeeping::decode(&later(8)).expect("valid fields");
         assert!(hashed.has_hashes && !restored.has_hashes);
         assert_eq!(hashed.encode(), [&grown[..], &[8, 1, 1]].concat());
+        let changed = Bookkeeping::decode(&later(9)).expect("valid fields");
+        assert!(changed.is_changed_by_reading && !hashed.is_changed_by_reading);
         book.author = Some(NodeId(7));
         assert_eq!(book.encode(), later(3));
         let author = Bookkeeping::decode(&later(3)).map(|read| read.author);

@@ -21,10 +21,10 @@ use bytes::{Buf, Bytes, BytesMut};
 use quorate_core::snapshot_format::frame;
 use quorate_core::{
     Configuration, EncodingError, Epoch, Generation, MalformedSnapshot, Position, SnapshotMeta,
-    SnapshotSource, StateMachine, Timestamp,
+    SnapshotSource, StateMachine, Timestamp, fields,
 };
 
-use super::bookkeeping::Bookkeeping;
+use super::bookkeeping::{Bookkeeping, CHANGED_BY_READING};
 use super::entries::EntryStream;
 use super::joined::Begun;
 use super::recent::SnapshotSizes;
@@ -125,7 +125,17 @@ impl<P: SnapshotSource> SnapshotSource for SnapshotStream<P> {
         if let Some(entries) = &mut self.entries {
             return entries.next_chunk(bytes_max);
         }
-        let head = self.head.take();
+        let mut head = self.head.take();
+        if let Some(head) = &mut head
+            && self
+                .machine
+                .as_deref()
+                .is_some_and(P::is_changed_by_reading)
+        {
+            let mut marked = head.to_vec();
+            fields::push(&mut marked, CHANGED_BY_READING, 1);
+            *head = marked.into();
+        }
         let place: &[u8] = match &self.machine {
             None if head.is_some() => &IN_PLACE,
             _ => &[],
@@ -277,6 +287,12 @@ impl<S: StateMachine> Restored<S> {
     #[doc(hidden)]
     pub const fn is_sealed(&self) -> bool {
         self.bookkeeping.is_sealed
+    }
+
+    /// Returns `true` if the `Deserialize` of the state has changed it.
+    #[doc(hidden)]
+    pub const fn is_changed_by_reading(&self) -> bool {
+        self.bookkeeping.is_changed_by_reading
     }
 
     /// Returns the log time of the state.

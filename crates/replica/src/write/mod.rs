@@ -12,7 +12,8 @@
 //! 6. The member that took the command replies to its client.
 //!
 //! `notices` tells followers how far the log is committed, and `early_commit` lets them find that out on their own.
-//! `common_version` holds back commands that some member could not apply. `switch` changes the version of a typed machine.
+//! `common_version` holds back commands that some member could not apply, and `programs` those that the majority could not
+//! read. `switch` changes the version of a typed machine.
 
 mod common_version;
 pub(crate) mod early_commit;
@@ -21,6 +22,7 @@ pub(crate) mod intake;
 mod linger;
 pub(crate) mod notices;
 pub(crate) mod origins;
+pub(crate) mod programs;
 pub(crate) mod queue;
 mod slow_start;
 pub(crate) mod switch;
@@ -166,7 +168,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                     attempt: attempt.number,
                     batch: attempt.batch,
                 };
-                self.offer(clock, proposal, out);
+                self.screen(clock, proposal, out);
             } else {
                 let parcel = ReplicaMessage::Forward {
                     epoch,
@@ -202,7 +204,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             attempt,
             batch,
         };
-        self.queue_forward(clock, proposal, out);
+        self.screen(clock, proposal, out);
     }
 
     /// Proposes a batch now, or refuses it.

@@ -7,6 +7,7 @@ use std::collections::{HashMap, HashSet};
 use serde::Deserialize;
 
 use super::*;
+use crate::parts::DigestFit;
 use crate::{
     ApplyContext, Encoding, EncodingError, MalformedSnapshot, Position, RequestError, Serialized,
     SnapshotSource, StateMachine, Timestamp, TypedStateMachine, decode_command,
@@ -205,6 +206,77 @@ fn a_hash_table_that_is_shown_as_a_text_raises_no_false_alarm() {
     for _ in 0..50 {
         assert!(passes::<Letters, Letters>(&"ab".to_string().into()));
     }
+}
+
+#[test]
+fn each_state_gets_the_strictest_digest_that_fits() {
+    types! {
+        #[serde(from = "Vec<u8>", into = "Vec<u8>")]
+        struct Listed(HashSet<u8>);
+        #[serde(from = "u8")]
+        struct Even(u8);
+    }
+    impl From<Vec<u8>> for Listed {
+        fn from(list: Vec<u8>) -> Self {
+            Self(list.into_iter().collect())
+        }
+    }
+    impl From<Listed> for Vec<u8> {
+        fn from(listed: Listed) -> Self {
+            listed.0.into_iter().collect()
+        }
+    }
+    impl From<u8> for Even {
+        fn from(number: u8) -> Self {
+            Self(number & !1)
+        }
+    }
+    let set = || (0..99).collect::<HashSet<u8>>();
+    assert_eq!(Last(Some(set())).digest_fit(), DigestFit::Exact);
+    let listed = || Last(Some(Listed(set())));
+    assert_eq!(listed().digest_fit(), DigestFit::Loose);
+    assert_eq!(listed().loose_digest(), listed().loose_digest());
+
+    let even = |number| Last(Some(Even(number)));
+    assert_eq!(even(3).digest_fit(), DigestFit::Loose);
+    assert_eq!(even(3).loose_digest(), even(2).loose_digest());
+    assert_ne!(even(3).loose_digest(), even(4).loose_digest());
+    for (number, is_changed) in [(2, false), (3, true)] {
+        let mut snapshot = even(number).snapshot();
+        snapshot.prepare().expect("postcard reads it");
+        assert_eq!(snapshot.is_changed_by_reading(), is_changed);
+    }
+}
+
+#[test]
+fn a_kept_reply_is_not_read_as_another() {
+    types! {
+        struct Echo<T>(core::marker::PhantomData<T>);
+        #[derive(Debug, PartialEq)]
+        enum Paid { Out(u32), In(u32) }
+        #[derive(Debug, PartialEq)]
+        enum Sorted { In(u32), Out(u32) }
+    }
+    impl<T: Value + core::fmt::Debug> TypedStateMachine for Echo<T> {
+        type Command = T;
+        type Reply = T;
+
+        fn apply(&mut self, _: ApplyContext, command: T) -> T {
+            command
+        }
+    }
+    let mut machine = Echo::<Paid>(core::marker::PhantomData);
+    let command = encoded(&Paid::In(5));
+    let mut stored = Vec::new();
+    machine.apply_in_session(AT, &command, &mut stored, false);
+    assert_eq!(machine.read_stored_reply(&stored), Some(Paid::In(5)));
+    let edited = Echo::<Sorted>(core::marker::PhantomData);
+    assert_eq!(edited.read_stored_reply(&stored), None);
+
+    // Members on Quorate 0.1.5 may load the replies to commands without a hash.
+    stored.clear();
+    machine.apply_in_session(AT, without_hash(&command), &mut stored, false);
+    assert_eq!(stored, [1, 5]);
 }
 
 #[test]

@@ -25,6 +25,7 @@ mod members;
 mod process;
 mod queue;
 mod results;
+mod rollouts;
 mod sign_ups;
 mod stopped_logs;
 mod timers;

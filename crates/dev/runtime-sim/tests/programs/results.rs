@@ -21,6 +21,8 @@ const POLICIES: [&str; 3] = ["raft", "paxos", "primary-backup"];
 const GROW: u64 = 0;
 /// Amount that fills the table which is stored as a text, and adds nothing.
 const ANNOTATE: u64 = u64::MAX;
+/// Amount that sets a text which a start corrects, and adds nothing.
+const CAPITALISE: u64 = u64::MAX - 1;
 /// Amount at which every release panics.
 const POISON: u64 = 13;
 
@@ -32,6 +34,8 @@ enum Edit {
     Reply,
     /// The reply is the same, and the sum is another one.
     Effect,
+    /// Only the order of a list is another one.
+    Order,
     /// The sum depends on the host.
     Chance,
     /// Only an amount that nobody has paid yet has another result.
@@ -70,6 +74,17 @@ impl From<Labels> for String {
     }
 }
 
+/// Text that its `Deserialize` changes.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(from = "String")]
+struct Lowercase(String);
+
+impl From<String> for Lowercase {
+    fn from(text: String) -> Self {
+        Self(text.to_lowercase())
+    }
+}
+
 /// Has all that could cause a false alarm: hash tables, a float, and a field that is not stored.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Account<const COMPARED: bool = true> {
@@ -78,6 +93,8 @@ struct Account<const COMPARED: bool = true> {
     mean: f64,
     padding: String,
     labels: Labels,
+    owner: Lowercase,
+    history: Vec<u64>,
     #[serde(skip)]
     applied_since_load: u64,
 }
@@ -95,9 +112,16 @@ impl<const COMPARED: bool> TypedStateMachine for Account<COMPARED> {
             self.padding = "x".repeat(100_000);
         } else if amount == ANNOTATE {
             self.labels.0.extend('a'..='z');
+        } else if amount == CAPITALISE {
+            self.owner.0 = "Ada".into();
+        }
+        if edit == Edit::Order {
+            self.history.insert(0, amount);
+        } else {
+            self.history.push(amount);
         }
         self.sum += match edit {
-            _ if amount == ANNOTATE => 0,
+            _ if amount == ANNOTATE || amount == CAPITALISE => 0,
             Edit::Effect if amount > 100 => 0,
             Edit::Harmless if amount > 1000 => 0,
             Edit::Chance => own_host(),
@@ -245,7 +269,7 @@ fn the_first_host_with_other_results_stops_a_rollout() {
 )]
 fn a_single_copy_notices_other_results() {
     for policy in POLICIES {
-        for edit in [Edit::Reply, Edit::Effect] {
+        for edit in [Edit::Reply, Edit::Effect, Edit::Order] {
             simulate([0], |world| {
                 world.expect_differences();
                 begin(world, 1, policy);
@@ -471,6 +495,104 @@ fn a_hash_table_that_is_stored_as_a_text_raises_no_alarm() {
         install(world, &[1, 2, 3], Edit::None);
         world.settle();
         assert_eq!(sum(world, 1), Some(507));
+        // The state is still checked.
+        world.expect_differences();
+        install(world, &[2], Edit::Effect);
+        assert_held_until_undone(world, &[2], Some(507));
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_state_that_its_deserialize_corrects_raises_no_alarm() {
+    for hosts in [1, 3] {
+        simulate([0], |world| {
+            world.expect_differences();
+            begin(world, hosts, "raft");
+            pay(world, 1, CAPITALISE);
+            world.on(hosts, async |cluster| {
+                cluster.rewrite_snapshots().await?;
+                Ok(())
+            });
+            pay(world, 1, 9);
+            world.wait(SECOND * 2);
+            install(world, &[hosts], Edit::None);
+            world.settle();
+            pay(world, 1, 9);
+            world.wait(SECOND * 8);
+            assert!(is_ready(world, hosts));
+            assert_eq!(world.repairs(), [""; 0]);
+            install(world, &[hosts], Edit::Chance);
+            await_health(world, hosts, "other results");
+        });
+    }
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_quiet_log_notes_the_digest_of_a_larger_state() {
+    simulate([0], |world| {
+        EDITS.set([Edit::None; 3]);
+        world.expect_differences();
+        world.use_usual_sizes();
+        world.start(1, program::<true>);
+        create::<true>(world, "raft");
+        for amount in [GROW, 7, 500] {
+            pay(world, 1, amount);
+        }
+        world.wait(SECOND * 2);
+        install(world, &[1], Edit::Effect);
+        assert_held_until_undone(world, &[1], None);
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_new_version_without_the_former_one_serves_nobody() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Next(Account);
+
+    impl TypedStateMachine for Next {
+        type Command = u64;
+        type Reply = HashMap<u64, bool>;
+
+        const VERSION: u16 = 2;
+
+        fn apply(&mut self, at: ApplyContext, amount: u64) -> Self::Reply {
+            self.0.apply(at, amount)
+        }
+    }
+
+    impl Queryable for Next {
+        type Query = ();
+        type Answer = ();
+
+        fn query(&self, (): ()) {}
+    }
+
+    simulate([0], |world| {
+        world.expect_differences();
+        begin(world, 3, "raft");
+        world.crash(2);
+        world.update(2, async |host| {
+            let configure = |config: ClusterConfig| config.machine("account", Next::default);
+            host.start(configure).await?;
+            Ok(())
+        });
+        await_health(world, 2, "go back to the former program");
+        assert!(!is_ready(world, 2));
+        world.update(2, program::<true>);
+        world.settle();
+        assert_eq!(sum(world, 2), Some(507));
     });
 }
 

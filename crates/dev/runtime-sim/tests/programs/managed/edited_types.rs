@@ -77,6 +77,7 @@ fn an_edited_command_stops_the_rollout_at_the_first_host_and_going_back_heals() 
         let (mut hosts, _) = with_account().await;
         try_commands::<accounts::sorted_variants::Account>(&mut hosts).await;
         try_commands::<accounts::inserted_variant::Account>(&mut hosts).await;
+        try_commands::<accounts::renamed_variant::Account>(&mut hosts).await;
         try_commands::<accounts::retyped::Account>(&mut hosts).await;
         hosts.stop().await;
     });
@@ -93,6 +94,7 @@ fn an_edited_state_stops_the_rollout_at_the_first_host_and_going_back_heals() {
         eventually(async || hosts[3].rewrite_snapshots().await.is_ok()).await;
         try_state::<accounts::sorted_fields::Account>(&mut hosts).await;
         try_state::<accounts::inserted_field::Account>(&mut hosts).await;
+        try_state::<accounts::renamed_field::Account>(&mut hosts).await;
         try_state::<accounts::retyped::Account>(&mut hosts).await;
         hosts.stop().await;
     });

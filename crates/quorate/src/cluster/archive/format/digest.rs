@@ -1,6 +1,8 @@
 //! Checksums that tell whether a restore has built the state that the log had.
 
+use quorate_core::parts::DigestFit;
 use quorate_core::{StateDigest, StateMachine};
+use quorate_replica::Restored;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::machine::AnyMachine;
@@ -59,15 +61,19 @@ impl Digest {
         }
     }
 
-    /// Compares this stored digest with a machine and its replies.
-    pub(in crate::cluster::archive) fn compare(
-        self,
-        machine: &AnyMachine,
-        replies: Option<StateDigest>,
-    ) -> Verdict {
-        match Self::of(machine, replies, self.value & STATE != 0) {
+    /// Compares this stored digest with a state and its replies.
+    pub(in crate::cluster::archive) fn compare(self, state: &Restored<AnyMachine>) -> Verdict {
+        let machine = state.machine();
+        match Self::of(machine, state.reply_digest(), self.value & STATE != 0) {
             Some(own) if machine.compares_replies() => match self.compare_parts(own) {
-                Verdict::Differs if machine.digest_varies() => Verdict::Incomparable,
+                Verdict::Differs => match machine.digest_fit() {
+                    DigestFit::Exact if !state.is_changed_by_reading() => Verdict::Differs,
+                    DigestFit::Exact | DigestFit::Loose => {
+                        let value = self.value & !STATE;
+                        Self { value, ..self }.compare_parts(own)
+                    }
+                    DigestFit::None => Verdict::Incomparable,
+                },
                 verdict => verdict,
             },
             Some(own) if own == self => Verdict::Equal,

@@ -124,7 +124,7 @@ impl Replay<'_> {
         let Some(stored) = stored.filter(|_| !self.batch.archive.accepts_other_results) else {
             return Ok((state, false));
         };
-        let compare = move || (stored.compare(state.machine(), state.reply_digest()), state);
+        let compare = move || (stored.compare(&state), state);
         let (verdict, state) = spawn_blocking(compare).await?;
         match verdict {
             Verdict::Differs => Err(ArchiveError::State(format!(

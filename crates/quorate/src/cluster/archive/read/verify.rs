@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use object_store::path::Path;
+use quorate_core::MalformedSnapshot;
 use quorate_node::runtime::tasks::{boxed, spawn_blocking};
 use tokio::time::{Instant, sleep};
 
@@ -17,7 +18,7 @@ use crate::archive::format::name::Object;
 use crate::archive::format::pack::Packed;
 use crate::archive::moment::{before, wall_time};
 use crate::archive::waiting::LIST_EVERY;
-use crate::archive::{Archive, LogReport, Moment, Point, Result};
+use crate::archive::{Archive, ArchiveError, LogReport, Moment, Point, Result};
 
 impl Archive {
     /// Restores all logs in the store, or those of the [chosen cluster](Self::of_cluster), and keeps
@@ -123,6 +124,15 @@ async fn verify(
                     return Box::pin(again).await;
                 }
                 faults.push((object.start(), why));
+            }
+            // The health lets a program drop its former version while the archive keeps such bases.
+            Err(Failure::Other(ArchiveError::State(why)))
+                if why.contains(MalformedSnapshot::FORMER_VERSION.0)
+                    && (listed.ended.is_some() || path.last() != objects.last()) =>
+            {
+                let first = path[0].last;
+                let note = format!("only a release with a former version can restore {first}");
+                report.notes.push(note);
             }
             Err(Failure::Other(error)) => return Err(error),
         }
