@@ -174,7 +174,7 @@ pub(crate) fn refused(error: &OrderError) -> Answer {
 
 /// Returns the answer to `QUORATE HELP`.
 pub(crate) fn help() -> Answer {
-    const LINES: [&str; 47] = [
+    const LINES: &[&str] = &[
         "QUORATE <subcommand> [<argument> ...]. Subcommands are:",
         "STATUS",
         "    What this member knows of itself and of its peers.",
@@ -225,7 +225,7 @@ pub(crate) fn help() -> Answer {
         "FAULT ...",
         "    Disturbs links or the disk, where that is allowed.",
     ];
-    Answer::Array(LINES.into_iter().map(Answer::Simple).collect())
+    Answer::Array(LINES.iter().copied().map(Answer::Simple).collect())
 }
 
 #[cfg(test)]

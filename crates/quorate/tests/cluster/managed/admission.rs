@@ -93,6 +93,7 @@ async fn seeds_that_only_join_wait_for_init_on_loopback() {
         .until(1, |health| health.problems.iter().any(asks_for_init))
         .await;
     hosts[1].init().await.unwrap();
+    let is_whole = |health: &Health| health.is_settled() && health.hosts.len() == 3;
     hosts.until(1, is_whole).await;
     hosts.stop().await;
 }
