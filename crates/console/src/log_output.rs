@@ -5,7 +5,6 @@ use std::io::{self, IsTerminal};
 use tracing::field::Field;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::MakeExt;
-use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::{self, Writer};
 
 use crate::Result;
@@ -36,34 +35,11 @@ fn write_field(
     writer.write_str(&escape(&with_marks(&format!("{value:?}")), false))
 }
 
-/// Reads a filter. By itself, `EnvFilter` takes a mistyped level for a module, and hides all else.
 fn parse(text: &str) -> Result<EnvFilter> {
     let invalid =
         |why: &dyn std::fmt::Display| Failure::new(SETTINGS, format_args!("--log {text:?}: {why}"));
-    let mut level = None;
-    let mut others = Vec::new();
-    for part in text
-        .split(',')
-        .map(str::trim)
-        .filter(|part| !part.is_empty())
-    {
-        if part.contains(['=', '[', ']']) {
-            others.push(part);
-        } else if part.eq_ignore_ascii_case("warning") {
-            level = Some(LevelFilter::WARN);
-        } else {
-            let forms = "write off, error, warn, info, debug or trace, and MODULE=LEVEL";
-            level = Some(part.parse().map_err(|_| invalid(&forms))?);
-        }
-    }
-    let default = if others.is_empty() {
-        LevelFilter::INFO
-    } else {
-        LevelFilter::WARN
-    };
-    let level = level.unwrap_or(default).to_string();
-    others.insert(0, &level);
-    EnvFilter::try_new(others.join(",")).map_err(|error| invalid(&error))
+    let directives = quorate::log_directives(text).map_err(|forms| invalid(&forms))?;
+    EnvFilter::try_new(directives).map_err(|error| invalid(&error))
 }
 
 #[test]

@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use futures_util::future::FusedFuture;
 use quorate::{Cluster, ClusterEnd};
 use tokio::net::TcpListener;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::advice::Advice;
 use crate::arguments::{Call, Command, Global};
@@ -19,6 +19,8 @@ use crate::{Console, Outcome, Result, host, log_output};
 
 /// Time that the service gets to end, once the host has stopped.
 const SERVICE_GRACE: Duration = Duration::from_secs(2);
+/// Time that a stop gets while a state machine hangs. A thread that loops never ends.
+const HANGING_GRACE: Duration = Duration::from_secs(30);
 /// Exit code if the operating system refuses a signal handler.
 const SYSTEM: u8 = 71;
 
@@ -70,6 +72,12 @@ pub(crate) async fn run<A>(
         end
     };
     let end = tokio::select! {
+        // First, because it asks the host that still runs.
+        biased;
+        () = until_stop_is_stuck(&cluster) => {
+            tracing::warn!("a state machine still runs a command: ending the process without it");
+            std::process::exit(0)
+        }
         end = stop => end,
         // A return would wait for each thread that blocks.
         () = signals.next_stop() => std::process::exit(0),
@@ -82,6 +90,17 @@ pub(crate) async fn run<A>(
         )),
         (end, _) => Err(Failure::new(end.exit_code(), end)),
     }
+}
+
+/// Returns only if a state machine hangs, once the other logs have had their time to stop.
+async fn until_stop_is_stuck(cluster: &Cluster) {
+    let findings = cluster.health().await.findings;
+    let is_here = |host| host == cluster.id();
+    let mut hangs = findings.iter().filter(|finding| finding.name() == "hangs");
+    if !hangs.any(|finding| finding.host().is_none_or(is_here)) {
+        std::future::pending::<()>().await;
+    }
+    sleep(HANGING_GRACE).await;
 }
 
 async fn start(console: &Console, settings: &Settings, global: &Global) -> Result<Cluster> {

@@ -290,7 +290,8 @@ async fn an_erasure_removes_a_deleted_row_from_all_files() {
     site.ok(&["sql", "db", index, "--write"]).await;
     site.cluster.host(1).rewrite_snapshots().await.unwrap();
     // Its session keeps the reply.
-    let delete = "DELETE FROM words WHERE a != 'stays'; DELETE FROM t WHERE a != 'stays' RETURNING a";
+    let delete =
+        "DELETE FROM words WHERE a != 'stays'; DELETE FROM t WHERE a != 'stays' RETURNING a";
     site.ok(&["sql", "db", delete, "--write"]).await;
     assert!(!files_with(&site.cluster.dir(1), SECRET).is_empty());
 
@@ -397,6 +398,9 @@ async fn orders_ask_before_they_lower_copies_and_the_advice_can_be_pasted() {
     assert_eq!(site.json(&["logs", "--host", "3"]).await, json!([]));
     site.ok(&["undrain", "3", "--wait"]).await;
     site.ok(&["move", "plain", "3,2,1", "--wait"]).await;
+    site.fails(&["promote", "plain"], 1, "elects its leader")
+        .await;
+    assert!(site.ok(&["retry", "plain"]).await.contains("serves"));
     site.confirms(
         &["policy", "plain", "primary-backup/push/one/local", "--wait"],
         "can lose",

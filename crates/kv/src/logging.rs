@@ -4,6 +4,7 @@
 //! and further ones are dropped and counted.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
+use std::fmt::Display;
 use std::io::{self, IsTerminal, Write, stderr};
 use std::panic::{self, PanicHookInfo};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,7 +13,7 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_kv::config::with_flags;
-
+use quorate_node::runtime::log_filter::log_directives;
 use tracing_subscriber::EnvFilter;
 
 use crate::End;
@@ -37,8 +38,9 @@ struct Queue(SyncSender<Option<Vec<u8>>>);
 impl Logging {
     /// Sends the events that pass `filter` to standard error, and so the messages of panics.
     pub(crate) fn start(filter: &str) -> Result<Self, End> {
-        let filter = EnvFilter::try_new(filter)
-            .map_err(|error| End::new(78, format_args!("--log {filter}: {error}")))?;
+        let invalid = |why: &dyn Display| End::new(78, format_args!("--log {filter}: {why}"));
+        let directives = log_directives(filter).map_err(|forms| invalid(&forms))?;
+        let filter = EnvFilter::try_new(directives).map_err(|error| invalid(&error))?;
         let (queue, events) = mpsc::sync_channel(LINES_MAX);
         let queue = Queue(queue);
         let thread = thread::Builder::new().name("kv-log".to_owned());

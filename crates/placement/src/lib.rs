@@ -41,8 +41,8 @@ mod view;
 
 pub use backoff::pause_after;
 pub use catalog::{
-    Catalog, Change, ChangeState, CopyId, HostEntry, HostRecord, HostState, Log, LogId, LogSpec,
-    Order, Outcome, ReadCopies, Succession,
+    Ban, Catalog, Change, ChangeState, CopyId, HostEntry, HostRecord, HostState, Log, LogId,
+    LogSpec, Order, Outcome, ReadCopies, Succession,
 };
 pub use driver::{Action, ArchiveContent, CopyState, Local, LogState, Opening, Peer, Task};
 pub use keeper::{Founding, Keeper};

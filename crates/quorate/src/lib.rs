@@ -81,6 +81,8 @@ pub use quorate_core::{
     Timestamp, TypedStateMachine, decode_command, encode_command,
 };
 #[doc(hidden)]
+pub use quorate_node::runtime::log_filter::log_directives;
+#[doc(hidden)]
 pub use quorate_node::runtime::system::is_simulated;
 pub use quorate_node::{
     Applied, ClusterEnd, HistoryId, Host, HostConfig, HostError, LogConfig, Node, NodeConfig,

@@ -109,7 +109,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             book.time = time;
             book.sessions.expire(time);
             self.panics.applying = Some((run.first, None));
+            self.panics.is_advancing = true;
             self.state.machine.advance(time);
+            self.panics.is_advancing = false;
             self.panics.applying = None;
         }
         let book = &mut self.state.bookkeeping;

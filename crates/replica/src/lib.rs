@@ -187,6 +187,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let initial = snapshot.is_none() && state.machine.disk_state().is_none();
         let panics = Panics {
             applying: None,
+            is_advancing: false,
             initial: initial.then(|| state.machine.initial_snapshot()),
         };
         let leading = Leading {

@@ -38,7 +38,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         // Other members may be able to apply the command, and so may this one after its next start.
         let failure = RequestError::Unknown;
         out.extend(ticket.map(|ticket| Effect::Fail { ticket, failure }));
-        let reason = format!("the state machine panicked: {cause}");
+        // The health chooses its steps by these words.
+        let reason = if core::mem::take(&mut self.panics.is_advancing) {
+            format!("in `advance`, the state machine panicked: {cause}")
+        } else {
+            format!("the state machine panicked: {cause}")
+        };
         if self.state.machine.disk_state().is_some() {
             self.fail_pending(out);
             // Only a new start gets back to the last save.

@@ -142,6 +142,8 @@ impl Backlog {
 pub(super) struct Panics<P> {
     /// Log index of the command being applied, and the request id if a local client waits for it. `None` between commands.
     pub(super) applying: Option<(Position, Option<Ticket>)>,
+    /// `true` while it advances the time before that entry.
+    pub(super) is_advancing: bool,
     /// State before the first command, until there is a snapshot to rebuild the state from.
     pub(super) initial: Option<P>,
 }

@@ -3,8 +3,11 @@
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
+use tokio::time::timeout;
+
 use super::Client;
 use crate::Result;
+use crate::failure::{Failure, UNAVAILABLE};
 use crate::link::{Frame, Link, lost};
 
 /// The only files that a command lets the host read or write.
@@ -18,7 +21,7 @@ impl Client<'_> {
     /// Shows what the host says, and answers it. Returns the first frame that needs no answer.
     pub(super) async fn converse(&mut self, link: &mut Link, files: Files<'_>) -> Result<Frame> {
         loop {
-            match (link.next().await?, files) {
+            match (self.next_frame(link).await?, files) {
                 (Frame::Output(text), _) => self.terminal.print(&text)?,
                 (Frame::Note(note), _) => self.terminal.note(&note),
                 (Frame::Begun, _) => self.exposed.has_begun.store(true, Ordering::Relaxed),
@@ -46,6 +49,18 @@ impl Client<'_> {
                 (last, _) => return Ok(last),
             }
         }
+    }
+
+    async fn next_frame(&mut self, link: &mut Link) -> Result<Frame> {
+        let Some(time) = self.first_answer_within.take() else {
+            return link.next().await;
+        };
+        timeout(time, link.next()).await.map_err(|_| {
+            let why = format!(
+                "the host has not answered within {time:?}, and may be frozen: ask another host"
+            );
+            Failure::new(UNAVAILABLE, why)
+        })?
     }
 
     async fn ask_operator(&mut self) -> bool {

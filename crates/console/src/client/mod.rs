@@ -29,6 +29,8 @@ use self::conversation::Files;
 
 /// Time for which `wait` looks for a host that is starting.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time in which a host has to answer a look at its health. The socket of a frozen one stays open.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(20);
 /// Shells add the number of a signal to this exit code.
 const SIGNALLED: i32 = 128;
 
@@ -41,6 +43,8 @@ struct Client<'a> {
     /// Connections through which it reads the host's archive.
     lenders: Vec<Link>,
     exposed: Arc<Exposed>,
+    /// Limit on the wait for the next frame. Later ones may wait for a reader of the output.
+    first_answer_within: Option<Duration>,
 }
 
 /// Work that an interrupt has to end.
@@ -91,6 +95,7 @@ pub(crate) async fn carry_out<A>(
         terminal,
         lenders: Vec::new(),
         exposed: Arc::clone(&exposed),
+        first_answer_within: None,
     };
     let outcome = Box::pin(client.run(&call.line.command, call.words)).await;
     interrupt.abort();
@@ -142,6 +147,11 @@ impl Client<'_> {
                 self.ask(link, &words, Files::default()).await
             }
             _ => {
+                let is_look = matches!(
+                    command,
+                    Command::Status { .. } | Command::Logs(_) | Command::Hosts | Command::OkToStop
+                );
+                self.first_answer_within = is_look.then_some(LOOK_TIMEOUT);
                 self.ask(self.connect().await?, &words, Files::default())
                     .await
             }

@@ -132,6 +132,7 @@ impl Session {
 pub(super) enum Awaited<'a> {
     All,
     Log(&'a str, Wanted<'a>),
+    Serving(&'a str),
     Active(NodeId),
     Drained(NodeId),
     Removed(NodeId),
@@ -152,6 +153,10 @@ impl Awaited<'_> {
     fn check_is_wanted(self, catalog: &Catalog) -> Result {
         let instead = match self {
             Self::All | Self::Version(..) => None,
+            Self::Serving(name) => {
+                let is_dropped = catalog.find(name).is_none();
+                is_dropped.then(|| format!("log {name:?} is dropped"))
+            }
             Self::Log(name, wanted) => match catalog.find(name) {
                 None => Some(format!("log {name:?} is dropped")),
                 Some((_, log)) => {
@@ -198,6 +203,7 @@ impl Awaited<'_> {
         match self {
             Self::All | Self::Active(_) => !is_in_place(log),
             Self::Log(name, _) => log.name == name && !is_in_place(log),
+            Self::Serving(name) => log.name == name && !log.serves,
             Self::Drained(host) | Self::Removed(host) => {
                 log.hosts.contains(&host) || log.copies.iter().any(|copy| copy.host == host)
             }
@@ -210,7 +216,7 @@ impl Awaited<'_> {
         let mut kinds = health.kinds.iter();
         let is_met = match self {
             Self::All | Self::Active(_) => health.is_settled(),
-            Self::Log(..) => true,
+            Self::Log(..) | Self::Serving(_) => true,
             Self::Drained(id) => !health.catalog.hosts.contains(&id),
             Self::Removed(id) => hosts.all(|host| host.id != id),
             Self::Version(name, version) => {
@@ -237,6 +243,7 @@ impl Awaited<'_> {
             (Some((log, unmet)), _) => {
                 format!("{count} to go, such as {:?}: {}", log.name, unmet.why)
             }
+            (None, Some(finding)) if open.is_empty() => format!("`status` says: {finding}"),
             (None, Some(finding)) => format!("{count} to go, and `status` says: {finding}"),
             (None, None) => format!("{count} to go"),
         };

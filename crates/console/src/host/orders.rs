@@ -19,6 +19,8 @@ const SKIPPED_SHOWN_MAX: usize = 10;
 const COMMAND_CHARS_MAX: usize = 1000;
 /// Longest time for which a drain or a removal waits until this host has joined its cluster.
 const JOIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
+/// Time in which a log has to serve after a retry.
+const RETRY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
 
 impl Goals {
     /// Returns a spec with these goals, and otherwise those of `spec`. Another policy comes with
@@ -103,12 +105,7 @@ impl Session {
             Order::Switch { kind, wait } => self.switch(kind.as_deref(), wait).await,
             Order::Skip { log, keep } => self.skip(&log, &keep).await,
             Order::KeepCopy { log, host } => self.keep_copy(&log, NodeId(host)).await,
-            Order::Retry { log } => {
-                self.begin(format!("retry log {log:?}"), cluster.retry_log(&log))
-                    .await?;
-                self.done(&format!("the copies of log {log:?} open again"))
-                    .await
-            }
+            Order::Retry { log } => self.retry(&log).await,
             Order::Renew { log } => {
                 let what = format!("renew the archive of log {log:?}");
                 self.begin(what, cluster.renew_archive(&log)).await?;
@@ -259,6 +256,13 @@ impl Session {
             return Err(Failure::refused(why));
         }
         let log = self.log(name).await?;
+        if log.policy.protocol != quorate::Protocol::PrimaryBackup {
+            return Err(Failure::refused(format_args!(
+                "log {name:?} has the policy {}, and elects its leader: `move` names the host that \
+                 should lead",
+                log.policy
+            )));
+        }
         if is_forced || !log.policy.keeps_acknowledged() {
             let warning = format!(
                 "That discards each write to log {name:?} that the copy on host {own} lacks, also \
@@ -303,6 +307,16 @@ impl Session {
                 "ordered, but the switch waits until all hosts run that version: see `status`";
             Err(Failure::new(UNKNOWN, why))
         }
+    }
+
+    /// Succeeds only if the log serves afterwards: the command may stop it again.
+    async fn retry(&self, name: &str) -> Result {
+        let retried = self.cluster().retry_log(name);
+        self.begin(format!("retry log {name:?}"), retried).await?;
+        self.wait(Some(RETRY_TIMEOUT), Awaited::Serving(name))
+            .await?;
+        self.done(&format!("log {name:?} serves, and refuses no command"))
+            .await
     }
 
     async fn keep_copy(&mut self, name: &str, kept: NodeId) -> Result {

@@ -239,3 +239,13 @@ async fn a_signal_leaves_no_part_of_a_backup() {
     send("TERM", &backup);
     assert_eq!((backup.wait().unwrap().code(), count()), (Some(143), 0));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: `cargo xtask long-tests` runs it"]
+async fn the_status_of_a_frozen_host_ends_with_advice() {
+    let site = Site::start(1).await;
+    let dir = site.file("frozen");
+    let _accepts_nobody = socket::Listener::bind(Path::new(&dir)).await.unwrap();
+    site.fails(&["--socket-dir", &dir, "status"], 69, "ask another host")
+        .await;
+}

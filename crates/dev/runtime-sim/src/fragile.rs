@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use quorate::simulation::internals::expect_panic;
-use quorate::{ApplyContext, Queryable, TypedStateMachine};
+use quorate::{ApplyContext, Queryable, Timestamp, TypedStateMachine};
 use quorate_node::runtime::simulated::{abort, hang};
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -25,6 +25,8 @@ pub enum Bug {
     IsKilled(u32),
     /// It adds the number, and then ends the process whenever it takes a snapshot.
     AbortsInSnapshots,
+    /// It adds the number, and then panics whenever its time advances.
+    PanicsInTimer,
 }
 
 /// Gives the program these bugs, each at the command with its number, in place of all others.
@@ -75,6 +77,13 @@ impl TypedStateMachine for Fragile {
         };
         HITS.set(hits() + 1);
         fail()
+    }
+
+    fn advance(&mut self, _: Timestamp) {
+        if self.numbers.last().copied().and_then(bug_at) == Some(Bug::PanicsInTimer) {
+            HITS.set(hits() + 1);
+            panic!("{MESSAGE}");
+        }
     }
 }
 

@@ -172,7 +172,12 @@ fn settings_that_make_no_sense_are_refused_with_the_reason() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "id = 1\nspeed = 9\n").unwrap();
     let path = file.path().to_str().unwrap();
-    let cases: [Case<'_>; 6] = [
+    let cases: [Case<'_>; 7] = [
+        (
+            &["--id", "1", "--durability", "memory", "--log", "verbose"],
+            &[],
+            "MODULE=LEVEL",
+        ),
         (
             &["--log", "info"],
             &[("HOME", "/nowhere")],

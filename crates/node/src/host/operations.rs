@@ -521,6 +521,10 @@ impl State {
 
     pub(super) fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
+            // A call may wait for a log that hangs. The others must not go on leading meanwhile.
+            for (_, log) in &self.logs.all() {
+                log.ask_to_stop();
+            }
             let _calls = self.calls.write().await;
             let root = lock(&self.root).take();
             let logs = self.logs.all();

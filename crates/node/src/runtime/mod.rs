@@ -15,6 +15,7 @@ pub(crate) mod heartbeats;
 pub mod knob;
 pub(crate) mod lane_limits;
 pub(crate) mod links;
+pub mod log_filter;
 pub(crate) mod memory;
 pub(crate) mod on_demand;
 #[cfg(feature = "simulation")]

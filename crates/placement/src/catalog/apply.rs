@@ -136,6 +136,8 @@ impl Catalog {
             Order::DropUnarchived(id) => self.drop_unarchived(id)?,
             Order::UseIndexes(name, upto) => self.use_indexes(&name, upto),
             Order::Erased(id, number, host) => self.on_erased(id, number, host),
+            Order::Ban(id, bans) => self.ban(id, &bans)?,
+            Order::LiftBans(id) => drop(self.lift_bans(id)),
             Order::CancelRestore(id) => self.cancel_restore(id)?,
             Order::Copies(id, copies) => self.set_copies(id, copies)?,
             Order::Move(id, hosts) => self.name_hosts(id, hosts)?,

@@ -4,6 +4,7 @@
 //! fields and variants never change. `stored.rs` stores the fields that later versions add.
 
 mod apply;
+mod bans;
 mod copies;
 mod drops;
 mod erasures;
@@ -28,6 +29,7 @@ use quorate_core::{
 };
 use serde::{Deserialize, Serialize};
 
+pub use self::bans::Ban;
 use self::drops::Drops;
 use self::erasures::Erasures;
 pub use self::order::{Order, Outcome};
@@ -142,6 +144,8 @@ pub struct Catalog {
     pub(crate) drops: Arc<Drops>,
     /// Logs whose hosts have to erase their past.
     pub(crate) erasures: Erasures,
+    /// Commands that each log refuses.
+    pub(crate) bans: Arc<BTreeMap<LogId, Vec<Ban>>>,
 }
 
 /// Addresses and zone of a host, as it reports them.
@@ -377,6 +381,7 @@ impl Default for Catalog {
             versions: BTreeMap::new(),
             drops: Arc::default(),
             erasures: Erasures::default(),
+            bans: Arc::default(),
         }
     }
 }

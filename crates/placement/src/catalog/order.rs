@@ -3,7 +3,9 @@
 use quorate_core::{Epoch, NodeId, Policy, Position};
 use serde::{Deserialize, Serialize};
 
-use super::{ChangeState, CopyId, HostRecord, HostState, LogId, LogSpec, ReadCopies, Succession};
+use super::{
+    Ban, ChangeState, CopyId, HostRecord, HostState, LogId, LogSpec, ReadCopies, Succession,
+};
 
 /// Order of an operator or of the planner, or report of a host.
 ///
@@ -163,6 +165,10 @@ pub enum Order {
     WantNamedVersion(String, u16),
     /// Puts such a version in force at once, if there is no log of its kind.
     BeginWithVersion(String, u16),
+    /// Lets a log refuse these commands.
+    Ban(LogId, Vec<Ban>),
+    /// Lets a log take all commands again.
+    LiftBans(LogId),
 }
 
 impl Order {
@@ -188,7 +194,9 @@ impl Order {
             | Self::Erase(_)
             | Self::Erased(..)
             | Self::WantNamedVersion(..)
-            | Self::BeginWithVersion(..) => 4,
+            | Self::BeginWithVersion(..)
+            | Self::Ban(..)
+            | Self::LiftBans(_) => 4,
             _ => 1,
         }
     }

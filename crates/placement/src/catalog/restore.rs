@@ -170,6 +170,7 @@ impl Catalog {
             let log = self.log(id)?;
             log.name = name;
             log.replaces = None;
+            self.pass_bans_on(former, id)?;
             self.drop_log(former)?;
         }
         self.log(id)?.is_restoring = false;
@@ -189,6 +190,7 @@ impl Catalog {
     pub(super) fn drop_log(&mut self, id: LogId) -> Checked {
         self.undo_change_of(id, "the log was dropped")?;
         self.logs.remove(&id);
+        self.lift_bans(id);
         let replacement = self.all_logs().find(|(_, log)| log.replaces == Some(id));
         match replacement {
             Some((replacement, _)) => self.drop_log(replacement),

@@ -52,6 +52,7 @@ struct FourthAdditions {
     beginnings: Vec<(LogId, Position)>,
     erasures: Erasures,
     named_versions: NamedVersions,
+    bans: Arc<BTreeMap<LogId, Vec<super::Ban>>>,
 }
 
 impl FourthAdditions {
@@ -64,6 +65,7 @@ impl FourthAdditions {
             beginnings: beginnings.collect(),
             erasures: catalog.erasures.clone(),
             named_versions: NamedVersions::of(catalog),
+            bans: Arc::clone(&catalog.bans),
         }
     }
 
@@ -74,6 +76,7 @@ impl FourthAdditions {
             Arc::make_mut(catalog.logs.get_mut(&id)?).begins_behind = position;
         }
         catalog.erasures = self.erasures;
+        catalog.bans = self.bans;
         catalog.is_fourth = true;
         catalog.reserved = self.reserved;
         self.named_versions.add_to(catalog)?;
@@ -224,6 +227,7 @@ impl<Inherited, Added: Into<Option<Version>>> Stored<'_, Inherited, Added> {
             versions: BTreeMap::new(),
             drops: Arc::default(),
             erasures: Erasures::default(),
+            bans: Arc::default(),
         };
         let (second, third, fourth) = match version {
             None | Some(Version::First | Version::Inherited) => return Some(catalog),

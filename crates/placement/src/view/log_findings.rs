@@ -184,7 +184,11 @@ impl Case<'_> {
         let is_usual = self.health.transition.is_some_and(|one| one.is_usual);
         let catches_up = matches!(&cause, Cause::Copy(host, _)
             if self.view.heard.standing(*host, self.copy) == Standing::CatchingUp);
+        // No client waits for a replacement that goes on as it should.
+        let is_replacing = self.log.replaces.is_some()
+            && (catches_up || matches!(cause, Cause::Restoring | Cause::Moving { .. }));
         let level = match goal {
+            _ if is_replacing => Level::Note,
             Some(Goal::Service) if is_usual => Level::Note,
             Some(Goal::Copies) if is_usual && catches_up => Level::Note,
             None if matches!(&cause, Cause::Copy(_, trouble) if trouble.is_note()) => Level::Note,
@@ -302,6 +306,8 @@ impl Case<'_> {
                     | Trouble::SlowsWrites { .. } => Some(Goal::Copies),
                     // The copy has this finding already, unless it is on its way into the log.
                     Trouble::DiskHangs if copy != CopyId::CATALOG => continue,
+                    // A log that has stopped uploads nothing, and its store is not to blame.
+                    Trouble::ArchiveBehind { .. } if report.has_halted() => continue,
                     // The findings on the full hosts say it.
                     Trouble::QuorumFull | Trouble::MemberMemoryFull
                         if lead.is_none() || hosts.iter().any(|host| view.is_full(*host)) =>

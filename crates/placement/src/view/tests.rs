@@ -682,9 +682,32 @@ fn a_copy_that_only_a_rescue_can_help_points_to_that() {
 }
 
 #[test]
+fn the_store_is_not_blamed_for_the_archive_of_a_log_that_has_halted() {
+    let behind = Trouble::ArchiveBehind {
+        seconds: 30,
+        why: "the member has stopped".to_owned(),
+    };
+    let halted = Trouble::Halted {
+        index: Position(9),
+        why: "the state machine panicked: x".to_owned(),
+    };
+    for (troubles, is_blamed) in [(vec![behind.clone()], true), (vec![halted, behind], false)] {
+        let mut bench = Bench::new(&[1, 2, 3]);
+        let copy = bench.report(1).copies.get_mut(&COPY).expect("it has one");
+        copy.notes.troubles = Troubles(troubles);
+        let health = bench.health().to_string();
+        assert_eq!(health.contains("the store"), is_blamed, "{health}");
+    }
+}
+
+#[test]
 fn the_first_step_for_a_halt_fits_its_reason() {
     let reasons = [
         ("the state machine panicked: x", "correct the state machine"),
+        (
+            "in `advance`, the state machine panicked: x",
+            "correct `advance`",
+        ),
         ("the process has ended twice", "retry the log"),
         ("the database is damaged", "if that reason is a full disk"),
     ];

@@ -88,6 +88,11 @@ fn is_fault_of_program(why: &str) -> bool {
     is_blamed(why) || why.contains("panicked")
 }
 
+/// Returns `true` if a copy has halted at a timer, so that there is no command to leave out.
+fn is_fault_of_timer(why: &str) -> bool {
+    why.contains("in `advance`, the state machine panicked")
+}
+
 /// Returns `true` if a copy has halted at a sound command, for which its program lacks the type.
 fn lacks_type(why: &str) -> bool {
     why.contains("with `after`") || why.contains("differs from the type that wrote")
@@ -112,6 +117,9 @@ table! {
     Self::Halted { why, .. } if lacks_type(why) => "halted", "the copy on {hosts} has failed: {why}",
         by_hand: "restart {hosts} with the release that has written this command. Keep the \
                directories: no data is lost";
+    Self::Halted { why, .. } if is_fault_of_timer(why) => "halted", "it has failed on {hosts}: {why}",
+        by_hand: "correct `advance`, and restart {hosts} with that program, never two at once. Keep \
+               the directories: no data is lost";
     Self::Halted { why, .. } if is_shared => "halted", "it has failed on {hosts}: {why}",
         steps: leave_halt(log, hosts, why);
     Self::Halted { why, .. } if is_fault_of_program(why) => "halted",

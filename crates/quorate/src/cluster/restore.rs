@@ -259,7 +259,12 @@ impl Cluster {
         });
         let imported = self.ask(|_| spawn(import)).await?;
         let id = imported.await.map_err(|_| ClusterError::Stopped)??;
-        match self.once_it_serves(name, id, None).await {
+        let served = tokio::select! {
+            biased;
+            served = self.once_it_serves(name, id, None) => served,
+            Ok(what) = self.until_it_panics(id) => return Err(self.cancel_panicked(name, id, &what).await),
+        };
+        match served {
             Err(ClusterError::NotFound(_)) => Err(ClusterError::Refused(format!(
                 "log {name:?} was dropped during its restore, by an order or because its hosts \
                  have failed: look at the health, and restore it again"
@@ -267,6 +272,34 @@ impl Cluster {
             // The former log is gone by now, so a repeated call would replace the new one.
             Err(error) if replaces && error.is_retryable() => Err(ClusterError::Unknown),
             outcome => outcome.map_err(ClusterError::after_creation),
+        }
+    }
+
+    /// Waits until a state that is being restored has panicked on this host, as at a timer that is
+    /// overdue. No other host could get a copy of it. Returns the words of the health.
+    async fn until_it_panics(&self, id: LogId) -> Result<String, ClusterError> {
+        let own = self.id();
+        let panicked = self.wait_for(None, None, |view| {
+            view.catalog.logs.get(&id)?.restorer()?;
+            let findings = view.health.log_with_id(id)?.findings.iter();
+            let halts = findings.filter(|finding| {
+                finding.name() == "halted" && finding.host().is_none_or(|host| host == own)
+            });
+            halts
+                .map(quorate_placement::Finding::what)
+                .find(|what| what.contains("panicked"))
+        });
+        panicked.await
+    }
+
+    /// Cancels the restore of a state that has panicked. Returns the error for the caller.
+    async fn cancel_panicked(&self, name: &str, id: LogId, what: &str) -> ClusterError {
+        match self.order(vec![Order::CancelRestore(id)]).await {
+            Ok(_) => ClusterError::Refused(format!(
+                "log {name:?} is not restored, because {what}. Correct the program, or restore an \
+                 earlier state"
+            )),
+            Err(_) => ClusterError::Unknown,
         }
     }
 

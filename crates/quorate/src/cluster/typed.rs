@@ -86,10 +86,13 @@ fn tell_archiver(driver: &Driver<Typed>, former: Option<&Arc<Catalog>>) {
 #[cfg(not(feature = "archive"))]
 const fn tell_archiver(_: &Driver<Typed>, _: Option<&Arc<Catalog>>) {}
 
-/// Lets the copies store hashes, which all hosts read since version 4 of the catalog.
-fn tell_copies_about_hashes(driver: &Driver<Typed>) {
+/// Tells the copies of their bans, and lets them store hashes, which all hosts read since version 4
+/// of the catalog.
+fn tell_copies(driver: &Driver<Typed>) {
+    let catalog = driver.keeper().catalog();
     let shared = &driver.program.hosts_read_hashes;
-    shared.store(driver.keeper().catalog().is_fourth, Ordering::Relaxed);
+    shared.store(catalog.is_fourth, Ordering::Relaxed);
+    driver.program.stops.follow_bans(catalog);
 }
 
 /// Returns the log of the catalog, and the logs whose copies on this host may serve.
@@ -356,7 +359,7 @@ impl Program for Typed {
     }
 
     fn publish(driver: &mut Driver<Self>) {
-        tell_copies_about_hashes(driver);
+        tell_copies(driver);
         let mut health = driver.keeper().view();
         driver.program.stops.follow(driver, &health);
         if is_view_current(driver, &health) {
@@ -425,7 +428,7 @@ impl Program for Typed {
     }
 
     fn publish_new_logs(driver: &mut Driver<Self>, copies: &[CopyId]) {
-        tell_copies_about_hashes(driver);
+        tell_copies(driver);
         let keeper = driver.keeper();
         let serving = copies
             .iter()

@@ -1,6 +1,8 @@
 //! Stored commands that panic, hang or end the process, and the calls that let their logs go on.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +11,8 @@ use futures_util::future::join_all;
 use quorate::archive::{Archive, Offline};
 use quorate::simulation::{Outcome, SimulatedHost, Simulation, simulate};
 use quorate::{
-    ClientError, Cluster, ClusterConfig, ErrorKind, Health, LogSpec, NodeId, ReadCopies, Skip,
-    decode_command,
+    ClientError, Cluster, ClusterConfig, ErrorKind, FindingLevel, Health, LogSpec, NodeId,
+    ReadCopies, ReadLevel, Skip, decode_command,
 };
 use quorate_runtime_sim::fragile::{Bug, Fragile, hits, set_bugs};
 use quorate_runtime_sim::store::FaultyStore;
@@ -19,7 +21,13 @@ use tokio::time::timeout;
 const SECOND: Duration = Duration::from_secs(1);
 const BAD: u64 = 100;
 
+thread_local! {
+    /// The directories of the hosts of the run on this thread.
+    static DIRS: RefCell<BTreeMap<u64, PathBuf>> = RefCell::default();
+}
+
 async fn program(host: SimulatedHost) -> Outcome {
+    DIRS.with_borrow_mut(|dirs| dirs.insert(host.id(), host.dir().to_owned()));
     // So a replacement takes some seconds.
     let configure = |config: ClusterConfig| {
         config
@@ -809,5 +817,103 @@ fn a_start_is_not_survived_while_a_command_still_runs() {
         world.heal();
         until_calm(world);
         assert_eq!(hits(), 2);
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_skipped_command_is_refused_after_a_restore_and_by_a_host_that_has_lost_its_disk() {
+    simulate([0], |world| {
+        begin(world, "raft");
+        set_bugs(&[(BAD, Bug::Panics)]);
+        send(world, BAD);
+        until_calm(world);
+        assert_eq!(skip(world), (vec![BAD], Ok(())));
+        assert_eq!(back_up_and_restore(world, || ()), Ok(()));
+        assert!(is_refused(world, 1, "a"));
+
+        world.wipe(3);
+        world.heal();
+        world.settle();
+        world.on(1, async |cluster| {
+            Ok(cluster.move_to("a", &[3, 1, 2].map(NodeId)).await?)
+        });
+        world.settle();
+        assert!(is_refused(world, 3, "a"));
+    });
+}
+
+/// Replaces log `a` by its backup. Also checks that a restore that succeeds raises no alarm.
+fn back_up_and_restore(world: &mut Simulation, in_between: fn()) -> Result<(), String> {
+    let path = DIRS.with_borrow(|dirs| dirs[&2].join("backup"));
+    world.on(2, async move |cluster| {
+        cluster.backup("a", ReadLevel::Linearizable, &path).await?;
+        in_between();
+        let mut alarms = Vec::new();
+        let watch = async {
+            loop {
+                let findings = cluster.health().await.findings.into_iter();
+                let restoring = findings.filter(|finding| finding.name() == "restoring");
+                alarms.extend(restoring.filter(|finding| finding.level > FindingLevel::Note));
+                tokio::time::sleep(SECOND / 10).await;
+            }
+        };
+        let restored = tokio::select! {
+            biased;
+            restored = cluster.restore_replacing::<Fragile>("a", LogSpec::default(), &path) => restored,
+            never = watch => never,
+        };
+        assert_eq!(alarms, []);
+        Ok(restored.map(drop).map_err(|error| error.to_string()))
+    })
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_timer_that_panics_gets_no_advice_to_skip_and_ends_a_restore() {
+    simulate([0], |world| {
+        begin(world, "raft");
+        add(world, "a", BAD);
+        let restored = back_up_and_restore(world, || set_bugs(&[(BAD, Bug::PanicsInTimer)]));
+        assert_has(&restored.unwrap_err(), "in `advance`");
+        send(world, 3);
+        until_calm(world);
+        let told = health(world);
+        assert!(told.log("a (restoring)").is_none(), "{told}");
+        assert_has(&told.to_string(), "correct `advance`");
+        assert!(!told.to_string().contains("skip"), "{told}");
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_host_whose_stop_waits_for_a_thread_takes_no_lead_back() {
+    simulate([0], |world| {
+        stop_and_skip(world, "raft", Bug::Hangs);
+        let findings = health(world).findings;
+        let hanging = findings.iter().find(|finding| finding.name() == "hangs");
+        let stopping = hanging.unwrap().host().unwrap().0;
+        let hosts = [0, 1, 2].map(|step| NodeId((stopping - 1 + step) % 3 + 1));
+        world.on(1, async move |cluster| {
+            Ok(cluster.move_to("b", &hosts).await?)
+        });
+        world.settle();
+        world.on(stopping, async |cluster| {
+            assert!(timeout(SECOND * 40, cluster.shutdown()).await.is_err());
+            Ok(())
+        });
+        let told = world.on(hosts[1].0, async |cluster| Ok(cluster.health().await));
+        assert!(told.log("b").unwrap().serves, "{told}");
+        restart_all(world);
+        world.settle();
     });
 }

@@ -550,6 +550,30 @@ fn from_version_4_on_a_replacement_has_room_and_a_name_of_its_own() {
     catalog.accept([create("more")]);
 }
 
+const fn ban(command: u8) -> crate::Ban {
+    crate::Ban {
+        program: 9,
+        command: [command; 8],
+    }
+}
+
+#[test]
+fn bans_pass_to_a_replacement_and_end_with_a_drop() {
+    let mut catalog = with_default_log(3, true);
+    catalog.accept([
+        Order::RememberPolicies,
+        Order::UpgradeToFourth,
+        Order::Ban(LOG, vec![ban(1), ban(2)]),
+        replacement(LOG),
+        Order::Ban(NEW, vec![ban(1), ban(3)]),
+        Order::Release(NEW),
+    ]);
+    let passed = [(NEW, vec![ban(2), ban(1), ban(3)])];
+    assert_eq!(**catalog.bans(), passed.into());
+    catalog.accept([Order::Drop(NEW)]);
+    assert!(catalog.bans().is_empty());
+}
+
 /// All later versions must read these.
 #[test]
 fn version_4_has_these_bytes() {
@@ -569,6 +593,8 @@ fn version_4_has_these_bytes() {
         Order::WantNamedVersion("k".into(), 3),
         Order::create("o", "k", LogSpec::default()),
         Order::DropUnarchived(NEW),
+        Order::LiftBans(LOG),
+        Order::Ban(LOG, vec![ban(b'a')]),
     ];
     let orders = [encode_command(&first), encode_command(&later)].concat();
     catalog.accept(first.into_iter().chain(first_orders()).chain(later));

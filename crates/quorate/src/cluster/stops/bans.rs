@@ -1,19 +1,19 @@
 //! Commands that this host does not run, because the same bytes have stopped a log.
 //!
-//! | ban | begins when | new commands | stored commands |
-//! |---|---|---|---|
-//! | in one log | an operator skips the command | are refused | |
-//! | in all logs of a kind | two logs are blamed for the command | are refused | halt their copies |
+//! | ban | begins when | is stored in | new commands | stored commands |
+//! |---|---|---|---|---|
+//! | in one log | an operator skips the command | the catalog | are refused | |
+//! | in all logs of a kind | two logs are blamed for the command | the record | are refused | halt their copies |
 //!
-//! All bans end when the program changes, or an operator retries a log.
+//! No ban holds for another program, and an operator's retry of a log ends both kinds.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
 use quorate_core::parts::hash_of;
 use quorate_node::runtime::lock;
-use quorate_placement::LogId;
+use quorate_placement::{Ban, Catalog, LogId};
 use serde::{Deserialize, Serialize, Serializer};
 
 /// Hash of the bytes of a command, and of the kind of its log. Files and requests hold it.
@@ -27,6 +27,13 @@ impl Fingerprint {
     pub(super) fn of(kind: &str, command: &[u8]) -> Self {
         Self(hash_of(&(kind, InOrder(command))).to_le_bytes())
     }
+
+    pub(super) const fn ban_for(self, program: u64) -> Ban {
+        Ban {
+            program,
+            command: self.0,
+        }
+    }
 }
 
 /// Bytes that serde shows as a whole. The hash of a sequence would ignore their order.
@@ -38,27 +45,42 @@ impl Serialize for InOrder<'_> {
     }
 }
 
-/// The banned commands of a host.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Bans {
-    pub(super) in_all_logs: BTreeSet<Fingerprint>,
-    pub(super) in_one_log: BTreeMap<LogId, BTreeSet<Fingerprint>>,
-}
-
 /// The bans as the guards of all copies see them. Without any, a command takes no lock and no hash.
 #[derive(Default)]
 pub(super) struct SharedBans {
-    has_any: AtomicBool,
+    /// Fingerprint of the program that runs.
+    program: u64,
+    has_any_in_one_log: AtomicBool,
     has_any_in_all_logs: AtomicBool,
-    bans: Mutex<Bans>,
+    in_one_log: Mutex<Arc<BTreeMap<LogId, Vec<Ban>>>>,
+    in_all_logs: Mutex<BTreeSet<Fingerprint>>,
 }
 
 impl SharedBans {
-    pub(super) fn set(&self, bans: &Bans) {
-        lock(&self.bans).clone_from(bans);
-        self.has_any
-            .store(*bans != Bans::default(), Ordering::Relaxed);
-        let has_any = !bans.in_all_logs.is_empty();
+    pub(super) fn new(program: u64) -> Self {
+        Self {
+            program,
+            ..Self::default()
+        }
+    }
+
+    pub(super) const fn program(&self) -> u64 {
+        self.program
+    }
+
+    pub(super) fn follow(&self, catalog: &Catalog) {
+        let mut known = lock(&self.in_one_log);
+        if !Arc::ptr_eq(&known, catalog.bans()) {
+            *known = Arc::clone(catalog.bans());
+            let mut all = known.values().flatten();
+            let has_any = all.any(|ban| ban.program == self.program);
+            self.has_any_in_one_log.store(has_any, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn set_in_all_logs(&self, commands: &BTreeSet<Fingerprint>) {
+        lock(&self.in_all_logs).clone_from(commands);
+        let has_any = !commands.is_empty();
         self.has_any_in_all_logs.store(has_any, Ordering::Relaxed);
     }
 
@@ -69,19 +91,20 @@ impl SharedBans {
     }
 
     pub(super) fn holds_back(&self, command: Fingerprint) -> bool {
-        lock(&self.bans).in_all_logs.contains(&command)
+        lock(&self.in_all_logs).contains(&command)
     }
 
     /// Returns `true` if a log must not take a new command.
     #[inline]
     pub(super) fn refuses(&self, log: LogId, command: impl FnOnce() -> Fingerprint) -> bool {
-        if !self.has_any.load(Ordering::Relaxed) {
+        let has_own = self.has_any_in_one_log.load(Ordering::Relaxed)
+            && lock(&self.in_one_log).contains_key(&log);
+        if !has_own && !self.holds_any_back() {
             return false;
         }
         let command = command();
-        let bans = lock(&self.bans);
-        let own = bans.in_one_log.get(&log);
-        bans.in_all_logs.contains(&command) || own.is_some_and(|own| own.contains(&command))
+        let is_banned = |own: &Vec<Ban>| own.contains(&command.ban_for(self.program));
+        self.holds_back(command) || lock(&self.in_one_log).get(&log).is_some_and(is_banned)
     }
 }
 

@@ -44,7 +44,7 @@ use quorate_placement::{Catalog, CopyId, CopyState, Health, LogId, Standing};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use self::bans::{Fingerprint, SharedBans};
+use self::bans::SharedBans;
 pub(super) use self::guard::{Guard, LeftOut};
 use self::notes::Notes;
 pub(super) use self::record::Work;
@@ -96,7 +96,7 @@ impl From<Halted> for Stop {
 pub(super) struct Stops {
     dir: PathBuf,
     notes: Arc<Notes>,
-    /// The bans of the record.
+    /// The bans of the record and the catalog.
     bans: Arc<SharedBans>,
     state: Mutex<State>,
     /// Record that the disk has. `None` once the host has stopped. Its lock orders the writes.
@@ -136,8 +136,8 @@ impl Stops {
             );
             notes.turn_on(record.all_suspects());
         }
-        let bans = SharedBans::default();
-        bans.set(&record.added.bans);
+        let bans = SharedBans::new(program());
+        bans.set_in_all_logs(&record.added.bans);
         let this = Arc::new(Self {
             dir,
             notes: notes.into(),
@@ -278,35 +278,19 @@ impl Stops {
         self.store_soon().await
     }
 
-    /// Bans a command in the `replacement` of a log, which also keeps the bans of that log.
-    async fn ban(
-        self: &Arc<Self>,
-        former: LogId,
-        replacement: LogId,
-        command: Fingerprint,
-    ) -> io::Result<()> {
-        {
-            let mut state = lock(&self.state);
-            let bans = &mut state.record.added.bans;
-            let earlier = bans.in_one_log.get(&former).cloned().unwrap_or_default();
-            let banned = bans.in_one_log.entry(replacement).or_default();
-            banned.extend(earlier);
-            banned.insert(command);
-            self.bans.set(bans);
-        }
-        self.store_soon().await
+    /// Takes the bans of a catalog. That has to precede the service of a log that is new in it.
+    pub(super) fn follow_bans(&self, catalog: &Catalog) {
+        self.bans.follow(catalog);
     }
 
     /// Lets a copy run again that was closed for a call that has ended the process, and ends the
-    /// bans that its log is under.
+    /// bans in all logs.
     async fn retry(self: &Arc<Self>, copy: CopyId) -> io::Result<()> {
         {
             let mut state = lock(&self.state);
             state.record.retry(|id| id == copy);
-            let bans = &mut state.record.added.bans;
-            bans.in_all_logs.clear();
-            bans.in_one_log.remove(&copy.log);
-            self.bans.set(bans);
+            state.record.added.bans.clear();
+            self.bans.set_in_all_logs(&state.record.added.bans);
             state.further.retain(|(id, _)| *id != copy);
             self.note_calls(&mut state);
         }
@@ -357,7 +341,6 @@ impl Stops {
             state.guards.retain(|id, guard| is_used(id, guard));
         }
         if state.forget(driver, health) || has_survived {
-            self.bans.set(&state.record.added.bans);
             let this = Arc::clone(self);
             spawn_blocking(move || this.store_or_warn());
         }
@@ -419,10 +402,8 @@ impl State {
         };
         self.further.retain(|(copy, _)| is_down(copy));
         let record = &mut self.record;
-        let count = |record: &Record| {
-            let calls = record.suspects.len() + record.blamed.len();
-            calls + record.fences.len() + record.added.bans.in_one_log.len()
-        };
+        let count =
+            |record: &Record| record.suspects.len() + record.blamed.len() + record.fences.len();
         let may_exist = |log: &LogId| *log > catalog.last_log || catalog.logs.contains_key(log);
         let before = count(record);
         if self.start == Start::Survived {
@@ -431,7 +412,6 @@ impl State {
         record
             .blamed
             .retain(|call| is_here(&call.copy) || is_down(&call.copy));
-        record.added.bans.in_one_log.retain(|log, _| may_exist(log));
         record.fences.retain(|copy, replacement| {
             if may_exist(replacement) {
                 return true;

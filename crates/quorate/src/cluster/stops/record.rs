@@ -11,7 +11,7 @@ use quorate_node::runtime::files;
 use quorate_placement::{CopyId, LogId};
 use serde::{Deserialize, Serialize};
 
-use super::bans::{Bans, Fingerprint};
+use super::bans::Fingerprint;
 
 const FILE: &str = "stops";
 const FORMAT: Format = Format::new(b"QRTSTOPS");
@@ -91,7 +91,8 @@ pub(super) struct Additions {
     commands: BTreeMap<Call, Fingerprint>,
     /// Suspects that had the turn when a process ended, while another call ran, too.
     spared: BTreeSet<Call>,
-    pub(super) bans: Bans,
+    /// Commands that are banned in all logs.
+    pub(super) bans: BTreeSet<Fingerprint>,
 }
 
 impl Record {
@@ -129,7 +130,7 @@ impl Record {
         self.suspects.is_empty()
             && self.blamed.is_empty()
             && self.fences.is_empty()
-            && self.added.bans == Bans::default()
+            && self.added.bans.is_empty()
     }
 
     pub(super) fn all_suspects(&self) -> Suspects {
@@ -159,7 +160,7 @@ impl Record {
         if self.program != program {
             self.program = program;
             self.retry(|_| true);
-            self.added.bans = Bans::default();
+            self.added.bans.clear();
         }
         let excess = self.suspects.len().saturating_sub(SUSPECTS_MAX);
         self.suspects.drain(..excess);
@@ -173,7 +174,7 @@ impl Record {
                 && self.added.commands.get(other) == Some(&note.command)
         };
         if self.blamed.iter().any(is_alike) {
-            self.added.bans.in_all_logs.insert(note.command);
+            self.added.bans.insert(note.command);
         }
         if !self.blamed.contains(&note.call) {
             self.blamed.push(note.call);
@@ -246,10 +247,7 @@ mod tests {
         let added = Additions {
             commands: [(call(Work::Load), command)].into(),
             spared: [call(Work::Load)].into(),
-            bans: Bans {
-                in_all_logs: [command].into(),
-                in_one_log: [(LogId::new(8), [command].into())].into(),
-            },
+            bans: [command].into(),
         };
         let record = Record {
             added,
@@ -260,7 +258,7 @@ mod tests {
         let golden = [
             &b"QRTSTOPS\x01\0\0\0\0"[..],
             b"\x01\x07\x01\x03abcdefgh\x01\x07\x01\x03",
-            b"\x01abcdefgh\x01\x08\x01abcdefgh",
+            b"\x01abcdefgh",
         ];
         assert_eq!(bytes[..bytes.len() - 4], golden.concat());
         assert_eq!(Record::read(dir.path()).unwrap(), record);
@@ -325,9 +323,9 @@ mod tests {
                 ..note(call, true)
             };
             record.on_start(&[note], 1);
-            assert_eq!(record.added.bans.in_all_logs.len(), banned);
+            assert_eq!(record.added.bans.len(), banned);
         }
         record.on_start(&[], 2);
-        assert_eq!(record.added.bans, Bans::default());
+        assert!(record.added.bans.is_empty());
     }
 }

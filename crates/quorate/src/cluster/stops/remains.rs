@@ -1,5 +1,6 @@
 //! The copies of a stopped log, as another host asks for them and reads them.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +19,7 @@ use quorate_node::runtime::system::random;
 use quorate_node::runtime::tasks::spawn_blocking;
 use quorate_placement::{CopyId, Health, HostState, Log};
 use quorate_replica::Restored;
+use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::Stop;
@@ -141,7 +143,7 @@ impl<'a> Copies<'a> {
     pub(super) async fn ask_all(&self, ask: Ask) -> Result<Reaches, ClusterError> {
         let until = self.cluster.deadline();
         let asked = self.hosts.iter().map(|(host, way)| async move {
-            let answer = timeout_at(until, self.ask(*host, way, ask)).await;
+            let answer = timeout_at(until, self.ask::<Reply>(*host, way, ask)).await;
             let (reply, _) = answer.map_err(|_| unanswered(*host))??;
             let reach = reply.map_err(|why| refused_by(*host, &why))?;
             Ok::<_, ClusterError>((*host, reach))
@@ -161,22 +163,34 @@ impl<'a> Copies<'a> {
     pub(super) async fn tell_cluster(&self, ask: Ask) {
         let hosts = self.hosts.iter().chain(&self.others);
         let told = hosts.map(|(host, way)| async move {
-            let answer = timeout(TELL_TIMEOUT, self.ask(*host, way, ask)).await;
+            let answer = timeout(TELL_TIMEOUT, self.ask::<Reply>(*host, way, ask)).await;
             if !matches!(answer, Ok(Ok((Ok(_), _)))) {
                 let log = &self.log.name;
-                tracing::warn!(?log, %host, "a host has not confirmed which commands are banned");
+                tracing::warn!(?log, %host, "a host has not confirmed the retry of a log");
             }
         });
         join_all(told).await;
     }
 
+    /// Returns the fingerprints of the programs that answer. Hosts may have builds of their own.
+    pub(super) async fn programs(&self) -> BTreeSet<u64> {
+        let hosts = self.hosts.iter().chain(&self.others);
+        let asked = hosts.map(|(host, way)| async move {
+            let answer = timeout(TELL_TIMEOUT, self.ask::<u64>(*host, way, Ask::Program));
+            Some(answer.await.ok()?.ok()?.0)
+        });
+        let own = self.cluster.0.front.stopped.stops.bans.program();
+        let told = join_all(asked).await.into_iter().flatten();
+        told.chain([own]).collect()
+    }
+
     /// Repeats a request until the host takes it. Returns its reply, and the id of its export.
-    async fn ask(
+    async fn ask<T: DeserializeOwned>(
         &self,
         host: NodeId,
         way: &OneHost,
         ask: Ask,
-    ) -> Result<(Reply, u64), ClusterError> {
+    ) -> Result<(T, u64), ClusterError> {
         let until = self.cluster.deadline();
         loop {
             let request = Request {
@@ -205,7 +219,7 @@ impl<'a> Copies<'a> {
         ask: Ask,
     ) -> Result<Result<Download, String>, ClusterError> {
         let (host, way) = &self.hosts[place];
-        let asked = timeout(READ_TIMEOUT, self.ask(*host, way, ask)).await;
+        let asked = timeout(READ_TIMEOUT, self.ask::<Reply>(*host, way, ask)).await;
         let (reply, export) = asked.map_err(|_| unanswered(*host))??;
         Ok(reply.map(|_| way.download(export)))
     }

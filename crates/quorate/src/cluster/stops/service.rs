@@ -20,7 +20,6 @@ use quorate_switch::{SwitchableConfig, SwitchableLog};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::bans::Fingerprint;
 use super::probe::{Probe, Wanted};
 use super::tail::{Head, Tail};
 use super::{Reach, Stops};
@@ -45,8 +44,8 @@ pub(super) enum Ask {
     Tail,
     /// Begins an export of one of its snapshots, with those that it continues.
     Snapshot(SnapshotMeta),
-    /// Bans a command in this replacement of its log. Hosts without a copy get that, too.
-    Ban(LogId, Fingerprint),
+    /// Asks for the fingerprint of the host's program, which takes the place of the [`Reply`].
+    Program,
     /// Begins an export of the last notes in its journal, which tell the results of its commands.
     Notes,
     /// Begins an export of the state in its memory, behind the log index of that as eight bytes.
@@ -99,7 +98,10 @@ impl StoppedCopies {
                 Ok((0, Bytes::new()))
             }
             Call::Stopped => {
-                let request = decode_command(body).ok_or(RequestError::UNDECODABLE)?;
+                let request: Request = decode_command(body).ok_or(RequestError::UNDECODABLE)?;
+                if request.ask == Ask::Program {
+                    return Ok((0, encode_command(&self.stops.bans.program())));
+                }
                 Ok((0, encode_command(&self.answer(catalog, request).await?)))
             }
             _ => Err(RequestError::UNDECODABLE),
@@ -115,13 +117,9 @@ impl StoppedCopies {
         let log = log.ok_or(NO_ANSWER)?;
         let not_stored = |error| format!("it cannot write to its directory: {error}");
         let done = match request.ask {
-            Ask::Stops => Ok(()),
+            Ask::Stops | Ask::Program => Ok(()),
             Ask::Retry => self.stops.retry(copy).await.map_err(not_stored),
             Ask::Fence(replacement) => self.fence(copy, replacement).await.map_err(not_stored),
-            Ask::Ban(replacement, command) => {
-                let banned = self.stops.ban(copy.log, replacement, command);
-                banned.await.map_err(not_stored)
-            }
             Ask::Tail => {
                 self.export(request.export, true, self.tail(copy, log))
                     .await?
@@ -282,9 +280,8 @@ mod tests {
             bytes: 8,
             checksum: 9,
         };
-        let command = decode_command(b"abcdefgh").expect("a fingerprint");
         let asks: [(Ask, &[u8]); 8] = [
-            (Ask::Ban(LogId::new(6), command), b"\x05\x06abcdefgh"),
+            (Ask::Program, b"\x05"),
             (Ask::Stops, b"\0"),
             (Ask::Retry, b"\x01"),
             (Ask::Fence(LogId::new(6)), b"\x02\x06"),

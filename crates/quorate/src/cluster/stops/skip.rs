@@ -9,8 +9,8 @@ use bytes::Bytes;
 use quorate_core::{Halted, NodeId, Position, Timestamp};
 use quorate_node::runtime::catch_panic;
 use quorate_node::runtime::tasks::spawn_blocking;
-use quorate_placement::{Health, LogId};
-use tokio::time::sleep;
+use quorate_placement::{Health, LogId, Order};
+use tokio::time::{sleep, timeout};
 
 use super::bans::Fingerprint;
 use super::probe::{Probe, Wanted};
@@ -26,6 +26,8 @@ use crate::cluster::{Cluster, ClusterError, Pending};
 const ENDLESS_AFTER: Duration = Duration::from_secs(60);
 /// Time between two looks at that command.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Longest wait until all hosts know that the bans of a log have ended.
+const LIFTED_WITHIN: Duration = Duration::from_secs(3);
 /// Number of commands that a [`Skip`] prints.
 const SHOWN_MAX: usize = 10;
 /// Number of bytes that it prints of each.
@@ -125,7 +127,13 @@ impl Cluster {
             let copies = Copies::find(self, name, &self.health().await).await?;
             // A host without a copy may have bans, or have run its commands for a replacement.
             copies.tell_cluster(Ask::Retry).await;
-            copies.ask_all(Ask::Retry).await.map(drop)
+            copies.ask_all(Ask::Retry).await?;
+            // Without a ban, a retry needs no quorum of the catalog.
+            if self.catalog().bans().contains_key(&copies.id.log) {
+                self.order(vec![Order::LiftBans(copies.id.log)]).await?;
+                let _ = timeout(LIFTED_WITHIN, self.until_drops_are_known()).await;
+            }
+            Ok(())
         })
     }
 
@@ -244,10 +252,7 @@ impl Cluster {
             }
             let remains = copies.read(right_state).await?;
             let origin = self.build(&copies, remains, decision).await?;
-            // Callers that got no reply send the command again, as soon as the replacement serves.
-            for command in decision.fingerprints(&self.0.front.kinds, &copies.log.kind) {
-                copies.tell_cluster(Ask::Ban(replacement, command)).await;
-            }
+            self.ban(&copies, decision, replacement).await?;
             Ok(origin)
         };
         Box::pin(async move {
@@ -257,6 +262,26 @@ impl Cluster {
                 built = built => built,
             }
         })
+    }
+
+    /// Bans the commands of a decision, because callers that got no reply send them again as soon
+    /// as the `replacement` serves. Hosts of 0.1.5 know no bans.
+    async fn ban(
+        &self,
+        copies: &Copies<'_>,
+        decision: &Decision,
+        replacement: LogId,
+    ) -> Result<(), ClusterError> {
+        let commands = decision.fingerprints(&self.0.front.kinds, &copies.log.kind);
+        if commands.is_empty() || !self.catalog().is_fourth {
+            return Ok(());
+        }
+        let mut bans = Vec::new();
+        for program in copies.programs().await {
+            bans.extend(commands.iter().map(|command| command.ban_for(program)));
+        }
+        let order = Order::Ban(replacement, bans);
+        self.order(vec![order]).await.map(drop)
     }
 
     async fn build(
