@@ -9,6 +9,7 @@ const WORDS: &[(&str, &str)] = &[
     ("`NodeConfig::cluster`", "--cluster"),
     ("`NodeConfig::peers`", "--peers"),
     ("`voters` in the config of the log", "--peers"),
+    ("start a new member with another id, as one of the `learners`", "start it without --require-data"),
     ("as one of the `learners`", "with --join"),
     ("set `election_timeout`", "set --election-timeout-ms"),
     ("or of another protocol", "or of another protocol (--protocol)"),

@@ -60,7 +60,8 @@ fn a_wiped_member_is_refused_and_its_place_is_taken_by_a_new_one() {
     let founders = cluster.peers(&[1, 2, 3]);
 
     // Its directory is gone.
-    cluster.refused(victim, &["--peers", &founders, "--require-data"]);
+    let said = cluster.refused(victim, &["--peers", &founders, "--require-data"]);
+    assert!(said.contains("start it without --require-data"), "{said}");
     let unrepaired = ["--peers", &founders, "--repair=false"];
     let (code, said) = refused(&mut cluster.command(victim, &unrepaired));
     assert_eq!(code, 66, "{said}");

@@ -12,7 +12,8 @@ use rcgen::date_time_ymd;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use crate::cluster::Cluster;
-use crate::process::{field, run, succeed, until};
+use crate::metrics::get;
+use crate::process::{field, peers, run, succeed, until};
 
 /// Returns the answers to these inline requests as text, or what ended the connection.
 fn ask(address: &str, config: &Arc<ClientConfig>, requests: &str) -> std::io::Result<String> {
@@ -172,7 +173,7 @@ fn files_with_byte_order_marks_and_a_certificate_that_is_an_authority_are_served
 
 #[test]
 #[ignore = "long: `cargo xtask long-tests` runs it"]
-fn the_status_names_a_certificate_that_expires_soon_until_it_is_replaced() {
+fn the_health_names_a_certificate_that_expires_soon_until_it_is_replaced() {
     let authority = Authority::new();
     let issue = |days: u64| {
         let end = UNIX_EPOCH.elapsed().unwrap() + Duration::from_hours(days * 24);
@@ -185,14 +186,10 @@ fn the_status_names_a_certificate_that_expires_soon_until_it_is_replaced() {
         let (mut cluster, files, ca) = (Cluster::new(), issue(3), authority.path());
         let names = ["--peer-tls-cert", "--peer-tls-key", "--peer-tls-ca"];
         let alone = cluster.peers(&[1]);
-        cluster.run(
-            1,
-            &[&flags(names, &files, &ca)[..], &[founders, &alone]].concat(),
-        );
-        let is_named = || {
-            let status = run(&["status", &cluster.host(1).client]);
-            String::from_utf8_lossy(&status.stdout).contains("expires within 3 day")
-        };
+        let page = peers().1.remove(0);
+        let more = [founders, &alone, "--metrics-addr", &page];
+        cluster.run(1, &[&flags(names, &files, &ca)[..], &more].concat());
+        let is_named = || get(&page, "/health").1.contains("expires within 3 day");
         cluster.host(1).until("SET a 1\n", "+OK\r\n");
         until(is_named);
         issue(90);
