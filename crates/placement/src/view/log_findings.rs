@@ -184,9 +184,12 @@ impl Case<'_> {
         let is_usual = self.health.transition.is_some_and(|one| one.is_usual);
         let catches_up = matches!(&cause, Cause::Copy(host, _)
             if self.view.heard.standing(*host, self.copy) == Standing::CatchingUp);
-        // No client waits for a replacement that goes on as it should.
-        let is_replacing = self.log.replaces.is_some()
-            && (catches_up || matches!(cause, Cause::Restoring | Cause::Moving { .. }));
+        // No client waits for a replacement. Silent hosts that hold it up have findings of their own.
+        let is_step = matches!(
+            cause,
+            Cause::Restoring | Cause::RestoreUnconfirmed(_) | Cause::Moving { .. }
+        );
+        let is_replacing = self.log.replaces.is_some() && (is_step || catches_up);
         let level = match goal {
             _ if is_replacing => Level::Note,
             Some(Goal::Service) if is_usual => Level::Note,
