@@ -160,7 +160,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         };
         let written = self.comparison.notes.written;
         let state = written.and_then(|written| written.state);
-        let is_due = self.lacks_a_change(state) && present.state != state
+        // The last record may have an exact digest, which proves nothing for a loose member.
+        let is_due = (self.lacks_a_change(state) || self.comparison.is_loose)
+            && present.state != state
             || self.comparison.changed > Position::ZERO
                 && written.is_none_or(|written| written.replies != present.replies);
         // The last space on a disk is for the commands that free some.

@@ -582,15 +582,18 @@ fn a_new_version_without_the_former_one_serves_nobody() {
     simulate([0], |world| {
         world.expect_differences();
         begin(world, 3, "raft");
-        world.crash(2);
         world.update(2, async |host| {
+            if EDITS.get()[1] == Edit::None {
+                return program::<true>(host).await;
+            }
             let configure = |config: ClusterConfig| config.machine("account", Next::default);
             host.start(configure).await?;
             Ok(())
         });
+        install(world, &[2], Edit::Effect);
         await_health(world, 2, "go back to the former program");
         assert!(!is_ready(world, 2));
-        world.update(2, program::<true>);
+        install(world, &[2], Edit::None);
         world.settle();
         assert_eq!(sum(world, 2), Some(507));
     });
