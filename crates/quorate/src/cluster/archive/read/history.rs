@@ -373,3 +373,18 @@ fn an_index_that_two_logs_with_one_name_have_had_needs_its_time() {
     let found = Histories(vec![history(3), history(9)]).at(Moment::Index(Position(2)));
     assert!(found.is_err_and(|error| error.to_string().contains("several logs")));
 }
+
+#[test]
+fn a_mark_of_the_end_counts_unless_a_former_leader_has_written_it() {
+    let series = |round| {
+        let mut series = Series::default();
+        series.id.epoch.round = round;
+        series
+    };
+    let last = Point::new(Position(10), Timestamp(5));
+    let piece = series(2).object(last, Content::Piece(last));
+    for (round, end) in [(2, Some(last)), (1, None), (0, Some(last))] {
+        let mark = series(round).object(last, Content::End);
+        assert_eq!(marked_end(&[piece, mark]), end, "round {round}");
+    }
+}
