@@ -550,8 +550,8 @@ fn from_version_4_on_a_replacement_has_room_and_a_name_of_its_own() {
     catalog.accept([create("more")]);
 }
 
-const fn ban(command: u8) -> crate::Ban {
-    crate::Ban {
+const fn ban(command: u8) -> Ban {
+    Ban {
         program: 9,
         command: [command; 8],
     }
