@@ -46,7 +46,7 @@ mod state;
 mod store;
 
 pub use engine::{
-    Accepting, Answer, ArchiveStatus, Arrival, CopyStatus, Counters, Driver, End, Engine,
+    Accepting, Answer, ArchiveStatus, Arrival, CopyStatus, Counters, Driver, End, Engine, ProgramFinding,
     EngineConfig, Inputs, Io, JournalStatus, Notice, Outgoing, Request, RuntimeLimits, Shares,
     SnapshotFailure, SnapshotIo, SnapshotTask, SnapshotWorker, Unsaved, Update, WriteKind,
     load_snapshot, panic_message,

@@ -166,7 +166,8 @@ impl LogState {
             || copy.other_results_at.is_some()
     }
 
-    pub(crate) fn leads(&self) -> bool {
+    /// Returns `true` if it leads its log, as far as it can know.
+    pub fn leads(&self) -> bool {
         // The others may have elected another leader since a hanging copy has last looked.
         self.status.role == RoleKind::Leader && !self.hangs()
     }

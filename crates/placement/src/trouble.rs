@@ -109,6 +109,11 @@ pub enum Trouble {
     CopiesDiffer {
         since: Position,
     },
+    OfProgram {
+        what: String,
+        next_step: String,
+        is_note: bool,
+    },
 }
 
 impl Trouble {
@@ -162,6 +167,11 @@ impl Trouble {
         if let Some(archive) = copy.archive.as_deref() {
             all.extend(Self::of_archive(archive).into_iter().flatten());
         }
+        all.extend(copy.program_findings.iter().map(|finding| Self::OfProgram {
+            what: finding.what.clone(),
+            next_step: finding.next_step.clone(),
+            is_note: finding.is_note,
+        }));
         all
     }
 
@@ -244,6 +254,7 @@ impl Trouble {
             self,
             Self::Slow { .. }
                 | Self::WakeupStuck
+                | Self::OfProgram { is_note: true, .. }
                 | Self::CertificateExpires { .. }
                 // It is usual while the hosts get an archive one after the other.
                 | Self::NoArchive

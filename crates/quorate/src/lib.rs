@@ -67,6 +67,8 @@ mod cluster;
 pub mod core;
 pub mod journal;
 pub mod node;
+#[doc(hidden)]
+pub mod parts;
 pub mod raft;
 mod remote;
 #[cfg(feature = "simulation")]
@@ -80,6 +82,7 @@ pub use quorate_core::{
     ReadStamp, ReplicationMode, RequestError, Restorer, RoleKind, SnapshotSource, StateMachine,
     Timestamp, TypedStateMachine, decode_command, encode_command,
 };
+pub use quorate_engine::ProgramFinding;
 #[doc(hidden)]
 pub use quorate_node::runtime::log_filter::log_directives;
 #[doc(hidden)]

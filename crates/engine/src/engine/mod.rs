@@ -47,7 +47,7 @@ pub use self::snapshots::{
     SnapshotFailure, SnapshotIo, SnapshotTask, SnapshotWorker, load_snapshot,
 };
 use self::space::Space;
-pub use self::status::{ArchiveStatus, CopyStatus, Counters, Unsaved};
+pub use self::status::{ArchiveStatus, CopyStatus, Counters, ProgramFinding, Unsaved};
 
 /// Longest time for which a stop waits for the last snapshot. Without it, the next start is slow.
 const LAST_SNAPSHOT_MAX: Duration = Duration::from_secs(20);

@@ -126,6 +126,19 @@ pub struct CopyStatus {
     pub slow_kind: Option<String>,
     /// `None` if its host has no archive. It is only filled in while the copy leads.
     pub archive: Option<Box<ArchiveStatus>>,
+    /// Findings of the program's task for this log. They are only filled in while the copy leads.
+    pub program_findings: Vec<ProgramFinding>,
+}
+
+/// Finding that a program adds to the health of a log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProgramFinding {
+    /// What has happened, as the rest of a sentence about the log.
+    pub what: String,
+    /// The next step of an operator, as a command without a full stop.
+    pub next_step: String,
+    /// `true` if it puts no data and no service at risk.
+    pub is_note: bool,
 }
 
 /// Progress of a leader's uploads to the archive.
@@ -262,6 +275,7 @@ impl CopyStatus {
             was_slow: false,
             slow_kind: None,
             archive: None,
+            program_findings: Vec::new(),
         }
     }
 }

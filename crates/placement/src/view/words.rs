@@ -166,6 +166,9 @@ table! {
     Self::WakeupStuck => "wakeup_stuck",
         "a timer of its state machine stays overdue, so {hosts} adds an entry each second",
         by_hand: "correct the state machine, so that it removes or moves each timer that is due";
+    Self::OfProgram { what, next_step, is_note: true } => "program_note", "{what}",
+        by_hand: "{next_step}";
+    Self::OfProgram { what, next_step, .. } => "program_problem", "{what}", by_hand: "{next_step}";
     Self::CertificateExpires { days } => "certificate_expires",
         "a certificate of {hosts} expires within {days} day(s)",
         by_hand: "replace its files on {hosts}, which needs no restart";

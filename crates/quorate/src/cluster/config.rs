@@ -1,16 +1,18 @@
 //! Settings of one host of a cluster.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::NodeId;
 use quorate_node::embedded::files::load_catalog;
 use quorate_node::host::HostConfig;
 use quorate_node::host::policy::{DEFAULT_TIMING, raft_config};
-use quorate_node::runtime::blocking;
+use quorate_node::runtime::{BoxFuture, blocking};
 use quorate_node::{SessionConfig, StartError};
 use quorate_placement::{Catalog, HostRecord, Settings, Timing};
 use quorate_transport::{ClientListener, check_loopback, is_loopback};
@@ -18,12 +20,15 @@ use quorate_transport::{ClientListener, check_loopback, is_loopback};
 use super::access::{self, Access};
 use super::factory::Constructors;
 use super::kind::{Kind, Kinds, LogContext};
-use super::{ClusterError, DiskMachine};
+use super::{Cluster, ClusterError, DiskMachine};
 use crate::remote::hosts::CLUSTER;
 use crate::remote::{ClientConfig, ClusterClient, ClusterMachine, PortConfig};
 
 /// Address of a host that is no seed, and was given none.
 const NO_ADDRESS: &str = "127.0.0.1:0";
+
+/// Task of the program, without its type.
+type Task = Box<dyn Fn(Cluster) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// Settings of a [`Cluster`](crate::Cluster). They are the same on all hosts, apart from the id, the
 /// zone and the addresses.
@@ -37,6 +42,7 @@ pub struct ClusterConfig {
     /// First mistake in the calls that name former versions.
     pub(super) mistake: Option<String>,
     pub(super) accepted_builds: Vec<String>,
+    pub(super) tasks: Vec<Task>,
     pub(super) timing: Timing,
     /// Timing of the log of the catalog, if that is not the one of all others.
     pub(super) catalog_timing: Option<Timing>,
@@ -72,7 +78,7 @@ impl ClusterConfig {
         // All hosts may call one that is empty, and as many may wait to be added.
         host.node.links.strangers_max = 2 * Catalog::HOSTS_MAX;
         let mut settings = Settings::new(id, record, seeds);
-        settings.wording = Some(std::sync::Arc::new(super::advice::Calls));
+        settings.wording = Some(Arc::new(super::advice::Calls));
         Self {
             host,
             settings,
@@ -80,6 +86,7 @@ impl ClusterConfig {
             last_kind: String::new(),
             mistake: None,
             accepted_builds: Vec::new(),
+            tasks: Vec::new(),
             timing: DEFAULT_TIMING,
             catalog_timing: None,
             port: PortConfig::default(),
@@ -139,7 +146,28 @@ impl ClusterConfig {
     /// Adds a kind of state machine that keeps its state in files. Its logs cannot have the
     /// durability `memory`.
     pub fn machine_on_disk<S: DiskMachine>(self, kind: impl Into<String>) -> Self {
-        self.with_kind(kind.into(), Kind::new::<S>(Constructors::on_disk::<S>()))
+        self.machine_on_disk_with::<S>(kind, ())
+    }
+
+    /// Does the same, and gives each machine `settings`, such as the size of its cache. It finds
+    /// them in [`LogContext::settings`]. Hosts may have different ones, so no result may depend on them.
+    pub fn machine_on_disk_with<S: DiskMachine>(
+        self,
+        kind: impl Into<String>,
+        settings: impl Any + Send + Sync,
+    ) -> Self {
+        let constructors = Constructors::on_disk::<S>(Arc::new(settings));
+        self.with_kind(kind.into(), Kind::new::<S>(constructors))
+    }
+
+    /// Adds a task that begins with the host, and is dropped when that ends. The handle that it gets
+    /// does not keep the host running.
+    pub fn task<F>(mut self, task: impl Fn(Cluster) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.tasks.push(Box::new(move |host| Box::pin(task(host))));
+        self
     }
 
     /// Lets copies serve that have run old commands again with this [`build`](DiskMachine::build),

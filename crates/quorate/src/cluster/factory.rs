@@ -1,6 +1,6 @@
 //! Source of the machines of one log, in memory or on disk.
 
-use std::any::type_name;
+use std::any::{Any, type_name};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -38,8 +38,14 @@ pub(super) enum Constructors {
         build: fn() -> Option<String>,
         agrees_with_build: fn(&AnyMachine, &str) -> bool,
         as_sent: fn(&[u8]) -> &[u8],
+        settings: Arc<dyn Any + Send + Sync>,
+        /// `None` unless its logs are [linked](DiskMachine::IS_LINKED).
+        needed_entries: Option<NeededEntries>,
     },
 }
+
+/// As [`DiskMachine::needed_entries`].
+type NeededEntries = fn(&AnyMachine) -> Vec<(String, Position)>;
 
 impl Constructors {
     pub(super) fn in_memory<S: StateMachine>(
@@ -57,7 +63,8 @@ impl Constructors {
         }
     }
 
-    pub(super) fn on_disk<S: DiskMachine>() -> Self {
+    pub(super) fn on_disk<S: DiskMachine>(settings: Arc<dyn Any + Send + Sync>) -> Self {
+        let needed_entries: NeededEntries = |machine| machine.downcast::<S>().needed_entries();
         Self::OnDisk {
             open: |log, folder| Ok(Box::new(Erased(S::open(log, folder)?))),
             load: |log, folder, chunks| Ok(Box::new(Erased(S::load(log, folder, chunks)?))),
@@ -67,7 +74,20 @@ impl Constructors {
             build: S::build,
             agrees_with_build: |machine, former| machine.downcast::<S>().agrees_with_build(former),
             as_sent: S::as_sent,
+            settings,
+            needed_entries: S::IS_LINKED.then_some(needed_entries),
         }
+    }
+
+    pub(super) const fn needed_entries(&self) -> Option<NeededEntries> {
+        match self {
+            Self::OnDisk { needed_entries, .. } => *needed_entries,
+            Self::InMemory { .. } => None,
+        }
+    }
+
+    pub(super) const fn is_linked(&self) -> bool {
+        self.needed_entries().is_some()
     }
 
     /// As [`DiskMachine::as_sent`].
@@ -120,10 +140,14 @@ impl Constructors {
         accepted_builds: &[String],
     ) -> Factory {
         let build = self.build();
+        let settings = match self {
+            Self::OnDisk { settings, .. } => Some(Arc::clone(settings)),
+            Self::InMemory { .. } => None,
+        };
         Factory {
             builds: build.map(|build| Arc::new(Builds::new(&root, build, accepted_builds))),
             constructors: self.clone(),
-            log: Arc::new(LogContext { name }),
+            log: Arc::new(LogContext { name, settings }),
             folders: Arc::new(Folders::new(root)),
             guard: Arc::default(),
             hosts_read_hashes: Arc::default(),
@@ -176,6 +200,9 @@ pub(super) fn not_loaded(log: &LogContext, error: &io::Error) -> MalformedSnapsh
     tracing::error!(log = log.name, %error, "cannot build the state on disk from its snapshot");
     MalformedSnapshot(match error.kind() {
         io::ErrorKind::StorageFull => "the disk has no room for its state: add space",
+        io::ErrorKind::Unsupported => {
+            "this program does not fit its state: go back to the last release. The log output says why"
+        }
         _ => "its state cannot be built on disk: the log output says why",
     })
 }

@@ -1,6 +1,6 @@
 //! Kinds of state machine that a program has given its host.
 
-use std::any::{TypeId, type_name};
+use std::any::{Any, TypeId, type_name};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -21,12 +21,22 @@ use crate::remote::machine::{Codec, decode_query, short_name};
 pub struct LogContext {
     /// Name by which programs find the log. It is the same on all hosts.
     pub name: String,
+    pub(super) settings: Option<Arc<dyn Any + Send + Sync>>,
 }
 
 impl LogContext {
     /// Returns the context of the log with this name, for example to test a machine by itself.
     pub fn new(name: impl Into<String>) -> Self {
-        Self { name: name.into() }
+        Self {
+            name: name.into(),
+            settings: None,
+        }
+    }
+
+    /// Returns the [settings](crate::ClusterConfig::machine_on_disk_with) of its kind, if they have
+    /// this type.
+    pub fn settings<T: Any>(&self) -> Option<&T> {
+        self.settings.as_deref()?.downcast_ref()
     }
 }
 
@@ -83,6 +93,12 @@ impl Kind {
         if self.constructors.is_on_disk() && policy.durability == Durability::Memory {
             return Err(
                 "a machine on disk needs its snapshots on disk: choose a policy without `memory`"
+                    .into(),
+            );
+        } else if self.constructors.is_linked() && !policy.keeps_acknowledged() {
+            return Err(
+                "a lost write would lose or repeat the messages between its logs: choose a policy \
+                 that keeps acknowledged writes"
                     .into(),
             );
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_core::{Epoch, NodeId, Position, RoleKind};
+use quorate_engine::ProgramFinding;
 use quorate_node::runtime::tasks::spawn;
 use quorate_node::{Leadership, Node};
 use quorate_placement::{CopyId, LogId};
@@ -74,12 +75,17 @@ impl View {
 pub(super) struct Fence {
     pub(super) node: Node<AnyMachine>,
     last: Mutex<Option<(Epoch, Position)>>,
+    /// Findings of the task that runs under it.
+    pub(super) findings: std::sync::Mutex<Vec<ProgramFinding>>,
 }
 
 impl Fence {
     pub(super) fn new(node: Node<AnyMachine>) -> Self {
-        let last = Mutex::default();
-        Self { node, last }
+        Self {
+            node,
+            last: Mutex::default(),
+            findings: std::sync::Mutex::default(),
+        }
     }
 
     /// Returns the fence of a copy that has this `lead`, unless it loses that meanwhile.

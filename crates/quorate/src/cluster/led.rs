@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use quorate_core::{NodeId, Position, RoleKind, StateMachine};
+use quorate_engine::ProgramFinding;
 use quorate_node::Leadership;
-use quorate_node::runtime::BoxFuture;
 use quorate_node::runtime::tasks::boxed;
+use quorate_node::runtime::{BoxFuture, lock};
 use quorate_placement::CopyId;
 use tokio::task::{self, AbortHandle, JoinError, JoinSet};
 use tokio::time::sleep;
@@ -24,6 +25,9 @@ use crate::{Client, ClusterMachine};
 
 /// Time after which a task that has failed starts again.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
+/// Number of the findings of one task, and the length of their texts. All hosts receive them.
+const FINDINGS_MAX: usize = 4;
+const TEXT_BYTES_MAX: usize = 400;
 
 /// A log that this host leads, for a task of [`Cluster::on_each_led`].
 #[non_exhaustive]
@@ -34,11 +38,33 @@ pub struct Led<S: StateMachine> {
     pub log: Client<S>,
     /// Log index that is higher for each later leader, as [`Cluster::leadership`] explains.
     pub fence: Position,
+    copy: Arc<Fence>,
+}
+
+impl<S: StateMachine> Led<S> {
+    /// Replaces what this task says about its log in the health, under the names `program_problem`
+    /// and `program_note`. It shows the first four findings while this host leads the log.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: the health then shows the findings a little later.
+    pub async fn report(&self, mut findings: Vec<ProgramFinding>) {
+        findings.truncate(FINDINGS_MAX);
+        for finding in &mut findings {
+            for text in [&mut finding.what, &mut finding.next_step] {
+                text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+            }
+        }
+        let former = std::mem::replace(&mut *lock(&self.copy.findings), findings.clone());
+        if former != findings {
+            // The keeper looks at a copy only after a turn of its event loop.
+            let _ = self.copy.node.inspect(|_, _| ()).await;
+        }
+    }
 }
 
 /// The program's task, without its types.
 type Task = Arc<
-    dyn Fn(String, Arc<Members>, Position) -> BoxFuture<'static, Result<(), String>> + Send + Sync,
+    dyn Fn(&Term, Arc<Members>, Position) -> BoxFuture<'static, Result<(), String>> + Send + Sync,
 >;
 
 /// One time in which a copy leads.
@@ -88,9 +114,13 @@ impl Cluster {
         E: fmt::Display,
     {
         let this = self.clone();
-        let task: Task = Arc::new(move |name, members, fence| {
-            let log = this.client(members);
-            let running = task(Led { name, log, fence });
+        let task: Task = Arc::new(move |term, members, fence| {
+            let running = task(Led {
+                name: term.name.clone(),
+                log: this.client(members),
+                fence,
+                copy: Arc::clone(&term.fence),
+            });
             Box::pin(async { running.await.map_err(|error| error.to_string()) })
         });
         self.supervise(kind, MachineType::of::<S>(), task).await
@@ -130,6 +160,7 @@ impl Cluster {
 
     /// Runs the task of a log until this term ends.
     async fn work_in(self, id: CopyId, term: Term, task: Task) {
+        lock(&term.fence.findings).clear();
         let mut leads = term.fence.node.leadership();
         let has_ended = async { leads.wait_for(|lead| *lead != term.lead).await.is_err() };
         let work = async {
@@ -157,7 +188,7 @@ impl Cluster {
             .members(&term.name, id.log, Some(self.deadline()))
             .await;
         let members = members.map_err(|error| error.to_string())?;
-        let running = async { task(term.name.clone(), members, fence).await };
+        let running = async { task(term, members, fence).await };
         let outcome = AssertUnwindSafe(running).catch_unwind().await;
         outcome.unwrap_or_else(|_| Err("it has panicked".to_owned()))
     }

@@ -148,6 +148,18 @@ impl Cluster {
         })
     }
 
+    /// Returns `true` if the cluster has a log with this name, whether that serves or not.
+    ///
+    /// # Errors
+    /// [`ClusterError::TimedOut`], also while the name waits for a restore.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
+    pub async fn has_log(&self, name: &str) -> Result<bool, ClusterError> {
+        let found: Pending<'_, _> = Box::pin(self.look_up_unreserved(name, self.deadline()));
+        Ok(found.await?.is_some())
+    }
+
     /// Returns a log index behind all writes to a log that were acknowledged before this call. It
     /// adds an entry without effect to the log.
     ///

@@ -100,7 +100,19 @@ type Pending<'a, T> = BoxFuture<'a, Result<T, ClusterError>>;
 /// # }
 /// ```
 #[derive(Clone)]
-pub struct Cluster(Arc<Handle>);
+pub struct Cluster(
+    Arc<Handle>,
+    #[expect(dead_code, reason = "it acts when it is dropped")] Option<Arc<Owner>>,
+);
+
+/// Part of the handles that keep a host running. Those of its own tasks lack it.
+struct Owner(watch::Sender<()>);
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        self.0.send_replace(());
+    }
+}
 
 struct Handle {
     host: Host,
@@ -117,7 +129,7 @@ struct Handle {
     #[cfg(feature = "archive")]
     archiver: Option<Arc<archive::Archiver>>,
     driver: Asker<Typed>,
-    /// A change or its drop ends the host.
+    /// A change ends the host.
     stop: watch::Sender<()>,
     ended: watch::Receiver<Option<ClusterEnd>>,
 }
@@ -214,7 +226,9 @@ impl Cluster {
             ended,
         };
         let ports = serve(service, listener, host, config.port);
-        Ok(Self::launch(handle, driver, ports, stopping, end))
+        let this = Self::launch(handle, driver, ports, stopping, end);
+        config.tasks.iter().for_each(|task| this.spawn_task(&**task));
+        Ok(this)
     }
 
     /// Starts the tasks of a host.
@@ -232,11 +246,25 @@ impl Cluster {
         ));
         // A task of its own, so that the logs are also stopped after its panic.
         let running = spawn(run(driver, ports, stopping).in_current_span());
-        let this = Self(Arc::new(handle));
+        let owner = Owner(handle.stop.clone());
+        let this = Self(Arc::new(handle), Some(owner.into()));
         spawn(this.stop_after(running, end));
-        spawn(this.switch_when_due());
+        this.spawn_task(&|host| Box::pin(host.switch_when_due()));
         spawn(this.erase_when_ordered());
         this
+    }
+
+    /// Runs a task until it or this host ends.
+    fn spawn_task(&self, task: &dyn Fn(Self) -> BoxFuture<'static, ()>) {
+        let host = Self(Arc::clone(&self.0), None);
+        let work = task(host.clone());
+        spawn(async move {
+            tokio::select! {
+                biased;
+                _ = host.stopped() => {}
+                () = work => {}
+            }
+        });
     }
 
     /// Returns a task that stops the logs and the uploads behind the keeper, and tells of the end.

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
+use quorate_core::Position;
 
 use super::LogContext;
 use crate::ClusterMachine;
@@ -34,6 +35,17 @@ pub trait DiskMachine: ClusterMachine {
     /// `true` if none of its calls ever waits for the disk or takes long. With the default, `false`,
     /// it counts as a machine that [may be slow](crate::Queryable::MAY_BE_SLOW).
     const IS_ALWAYS_QUICK: bool = false;
+
+    /// `true` if the logs of this kind exchange messages with each other, or with those of other such
+    /// kinds. All of them are then restored to one moment, and none may have a policy that can lose
+    /// writes. A command must never have an earlier log time than its cause in another log.
+    const IS_LINKED: bool = false;
+
+    /// Returns the names of the [linked](Self::IS_LINKED) logs on which this state depends, each
+    /// with the index of an entry that a restore of that log has to include.
+    fn needed_entries(&self) -> Vec<(String, Position)> {
+        Vec::new()
+    }
 
     /// Returns a short name for the build of the code that runs the commands, if another build
     /// could give a stored command another result. The default is `None`.

@@ -46,25 +46,17 @@ impl Cluster {
         Ok(is_switched)
     }
 
-    /// Returns a task that ends once the kinds that switch by themselves have done so.
-    pub(super) fn switch_when_due(&self) -> impl Future<Output = ()> + use<> {
-        // The task must not keep a host running whose last handle is dropped.
-        let handle = Arc::downgrade(&self.0);
+    /// Switches the kinds that do so by themselves, each as soon as it can.
+    pub(super) async fn switch_when_due(self) {
         let mut views = self.0.front.view.clone();
-        let kinds = Arc::clone(&self.0.front.kinds);
-        async move {
-            let mut waiting: Vec<_> = kinds.0.keys().collect();
-            while !waiting.is_empty() && views.changed().await.is_ok() {
-                if views.borrow().log.is_none() {
-                    continue;
-                }
-                let Some(this) = handle.upgrade().map(Self) else {
-                    return;
-                };
-                for kind in std::mem::take(&mut waiting) {
-                    if !this.switch_if_due(kind).await {
-                        waiting.push(kind);
-                    }
+        let mut waiting: Vec<_> = self.0.front.kinds.0.keys().collect();
+        while !waiting.is_empty() && views.changed().await.is_ok() {
+            if views.borrow().log.is_none() {
+                continue;
+            }
+            for kind in std::mem::take(&mut waiting) {
+                if !self.switch_if_due(kind).await {
+                    waiting.push(kind);
                 }
             }
         }
@@ -174,8 +166,11 @@ impl Cluster {
             .checked()
             .map_err(|why| ClusterError::Refused(why.to_string()))?;
         self.until_upgraded().await?;
-        self.order(vec![Order::SetPolicy(self.find(name).await?.0, policy)])
-            .await?;
+        let (id, log) = self.find(name).await?;
+        if let Some(kind) = self.0.front.kinds.0.get(&log.kind) {
+            kind.check(policy).map_err(ClusterError::Refused)?;
+        }
+        self.order(vec![Order::SetPolicy(id, policy)]).await?;
         // A host that is behind follows when it has caught up.
         let _ = timeout_at(Instant::now() + SHOWN_WITHIN, self.until_drops_are_known()).await;
         Ok(())

@@ -15,7 +15,7 @@ use quorate_node::embedded::program::Program;
 use quorate_node::log::machines::Machines;
 use quorate_node::log::parts::LastReserve;
 use quorate_node::log::retries::Retrying;
-use quorate_node::runtime::BoxFuture;
+use quorate_node::runtime::{BoxFuture, lock};
 use quorate_node::{Host, HostError, LogConfig, SessionConfig, StartError};
 use quorate_placement::{
     Availability, Catalog, CopyId, CopyState, Health, LocalLog, LogId, LogState, Opening, Order,
@@ -302,12 +302,17 @@ impl Program for Typed {
             factory,
             kind,
             renewal,
+            fence,
             ..
         } = copy
         else {
             state.copy.certificate_valid_for = self.certificate_valid_for;
             return;
         };
+        if state.leads() {
+            let findings = &mut state.copy.program_findings;
+            findings.clone_from(&lock(&fence.findings));
+        }
         if let Some(renewal) = renewal {
             state.hint = renewal.is_due(self, id, kind, state.version).then_some(1);
         }

@@ -135,6 +135,12 @@ impl<S: StateMachine> Client<S> {
         self
     }
 
+    /// Returns the same client for a machine that has the same replies, queries and answers.
+    #[doc(hidden)]
+    pub fn cast<T: StateMachine>(self) -> Client<T> {
+        Client::of(self.members)
+    }
+
     /// Returns the history to which this client belongs. `None` until a member has named one.
     pub fn history(&self) -> Option<HistoryId> {
         self.members.history()

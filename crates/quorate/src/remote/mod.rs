@@ -23,7 +23,7 @@ pub(crate) mod machine;
 mod member;
 mod members;
 pub(crate) mod messages;
-mod nesting;
+pub(crate) mod nesting;
 pub(crate) mod port;
 mod queries;
 mod route;

@@ -22,7 +22,7 @@ thread_local! {
 }
 
 /// Returns `true` if decoding `bytes` would need too much stack, in either encoding.
-pub(super) fn is_too_deep<T: DeserializeOwned>(bytes: &[u8]) -> bool {
+pub fn is_too_deep<T: DeserializeOwned>(bytes: &[u8]) -> bool {
     BASE.set(Some(stack_address()));
     // Other errors show when the bytes are decoded for use.
     decode_command::<Guarded<T>>(bytes);

@@ -138,6 +138,12 @@ pub(super) const WITH_CATALOG: &[Case] = &[
     ("wakeup_stuck", |scene| {
         scene.copy(1).has_stuck_wakeup = true;
     }),
+    ("program_note", |scene| {
+        scene.copy(1).program_findings = vec![of_program(true)];
+    }),
+    ("program_problem", |scene| {
+        scene.copy(1).program_findings = vec![of_program(false)];
+    }),
     ("certificate_expires", |scene| {
         scene.copy(3).certificate_valid_for = Some(Duration::from_secs(3600));
     }),
@@ -385,4 +391,12 @@ fn own_timing(settings: &mut Settings) {
 fn add_to_copy(scene: &mut Scene, trouble: Trouble) {
     let about = Subject::Copy(scene.subject.log, NodeId(2));
     scene.add(about, Cause::Copy(NodeId(2), trouble), Level::Degraded);
+}
+
+fn of_program(is_note: bool) -> quorate_engine::ProgramFinding {
+    quorate_engine::ProgramFinding {
+        what: "it has set a message aside".into(),
+        next_step: "repeat that message".into(),
+        is_note,
+    }
 }
