@@ -1,5 +1,7 @@
 //! Errors of calls.
 
+#[cfg(feature = "archive")]
+use quorate::archive::ArchiveError;
 use quorate::{ClientError, ClusterError, ErrorKind, Position, RequestError};
 
 use crate::code::Fault;
@@ -57,12 +59,12 @@ pub enum ObjectError {
     /// The archive cannot give the past of an object.
     #[cfg(feature = "archive")]
     #[error(transparent)]
-    Archive(#[from] quorate::archive::ArchiveError),
+    Archive(#[from] ArchiveError),
 }
 
 impl ObjectError {
     /// Returns its kind.
-    pub fn kind(&self) -> ErrorKind {
+    pub const fn kind(&self) -> ErrorKind {
         match self {
             Self::Panicked(_) | Self::Invalid(_) | Self::KeyReused => ErrorKind::Refused,
             Self::TooLarge { .. } => ErrorKind::TooLarge,
@@ -72,7 +74,13 @@ impl ObjectError {
             Self::NoCollection(_) => ErrorKind::NotFound,
             Self::Cluster(error) => error.kind(),
             #[cfg(feature = "archive")]
-            Self::Archive(error) => error.kind(),
+            Self::Archive(error) => match error {
+                ArchiveError::Cluster(error) => error.kind(),
+                ArchiveError::Store(_) | ArchiveError::TimedOut => ErrorKind::Unavailable,
+                ArchiveError::NotFound(_) => ErrorKind::NotFound,
+                ArchiveError::Io { .. } => ErrorKind::Io,
+                _ => ErrorKind::Refused,
+            },
         }
     }
 
@@ -87,7 +95,7 @@ impl ObjectError {
     }
 
     /// Returns `true` if the same call is safe to send again, and may succeed without anybody's help.
-    pub fn is_retryable(&self) -> bool {
+    pub const fn is_retryable(&self) -> bool {
         self.kind().is_retryable()
     }
 

@@ -8,7 +8,7 @@
 //! A state is read only by the version that wrote it, so it is postcard wherever that works.
 
 use ciborium::Value;
-use quorate::parts::{has_hash, hash_of};
+use quorate::parts::{has_hash, loose_hash_of};
 use quorate::{Encoding, decode_command};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -23,7 +23,7 @@ pub(crate) fn encode<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u
     let mut bytes = Encoding::Cbor
         .encode(value)
         .map_err(|error| error.to_string())?;
-    bytes.splice(..0, (hash_of(value) as u32).to_le_bytes());
+    bytes.splice(..0, (loose_hash_of(value) as u32).to_le_bytes());
     Ok(bytes)
 }
 
@@ -40,7 +40,7 @@ pub(crate) fn is_too_deep<T: DeserializeOwned>(bytes: &[u8]) -> bool {
 /// Decodes a value that any version of its type has written.
 pub(crate) fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let value: T = read(bytes)?;
-    if hash_of(&value) as u32 != hash_in(bytes) && !keeps_all(&value, &read(bytes)?) {
+    if loose_hash_of(&value) as u32 != hash_in(bytes) && !keeps_all(&value, &read(bytes)?) {
         return Err("it would lose a field".to_owned());
     }
     Ok(value)
@@ -124,7 +124,7 @@ pub(crate) fn encode_state<T: Serialize + DeserializeOwned>(
     if Encoding::Postcard.write_hashed(state, bytes).is_err() {
         *bytes = encode(state)?;
     }
-    Ok(hash_of(state))
+    Ok(loose_hash_of(state))
 }
 
 /// Decodes a state. Returns `None` if another type has written it.
@@ -133,7 +133,7 @@ pub(crate) fn decode_state<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Opt
         return Encoding::decode(bytes).ok();
     }
     let state = decode_command(bytes.get(HASH_BYTES..)?);
-    state.filter(|state: &T| hash_of(state) as u32 == hash_in(bytes))
+    state.filter(|state: &T| loose_hash_of(state) as u32 == hash_in(bytes))
 }
 
 #[cfg(test)]

@@ -47,9 +47,8 @@ impl<O: Object> Collection<O> {
     /// As that call, or [`ObjectError::Invalid`] outside a host. It is safe to repeat.
     pub async fn erase(&self) -> Result<(), ObjectError> {
         let host = self.logs.host()?;
-        for place in 0..O::LOGS {
-            self.logs.propose(place, Entry::Vacuum.encode()).await?;
-            host.erase(&self.logs.kind.log_name(place)).await?;
+        for name in self.log_names() {
+            host.erase(&name).await?;
         }
         Ok(())
     }

@@ -5,9 +5,10 @@ use std::path::Path;
 use std::{fmt, io};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use quorate::parts::hash_of;
 use quorate::{
-    ApplyContext, ClusterMachine, DiskMachine, Encoding, LogContext, MalformedSnapshot, Position,
+    ApplyContext, Client, ClusterError, ClusterMachine, DiskMachine, Encoding, LogContext, MalformedSnapshot, Position,
     RequestError, StateMachine, Timestamp,
 };
 
@@ -131,6 +132,10 @@ impl<O: Object> ClusterMachine for ObjectLog<O> {
 
     fn reports_damage(answer: &Answer) -> bool {
         matches!(answer, Answer::Damaged)
+    }
+
+    fn vacuum(log: Client<Self>) -> BoxFuture<'static, Result<(), ClusterError>> {
+        Box::pin(async move { Ok(log.propose(Entry::Vacuum.encode()).await.map(drop)?) })
     }
 
     fn accept_command(entry: Bytes) -> Result<Bytes, RequestError> {

@@ -118,6 +118,7 @@ impl Catalog {
             Order::RememberPolicies => self.remember_policies(),
             Order::UpgradeToFourth => self.is_fourth = true,
             Order::Reserve(names) => self.reserve(names)?,
+            Order::ReserveName(name) => self.reserve_name(name)?,
             Order::Unreserve(name) => self.unreserve(&name)?,
             Order::WantVersion(kind, version) => self.want_version(kind, version)?,
             Order::WantNamedVersion(kind, version) => self.want_named_version(&kind, version)?,

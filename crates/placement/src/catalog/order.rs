@@ -169,6 +169,8 @@ pub enum Order {
     Ban(LogId, Vec<Ban>),
     /// Lets a log take all commands again.
     LiftBans(LogId),
+    /// Keeps one more name for a log that is restored, also once its present log is dropped.
+    ReserveName(String),
 }
 
 impl Order {
@@ -189,6 +191,7 @@ impl Order {
             Self::UpgradeToFourth
             | Self::Reserve(_)
             | Self::Unreserve(_)
+            | Self::ReserveName(_)
             | Self::UseIndexes(..)
             | Self::DropUnarchived(_)
             | Self::Erase(_)

@@ -10,8 +10,8 @@ use super::{Catalog, LogId};
 use crate::view::Cause;
 
 impl Catalog {
-    /// Returns `true` if the log with this name is in an archive, and was neither restored nor
-    /// dropped since the cluster was founded for the logs of that archive.
+    /// Returns `true` if this name waits for a log from an archive: since the cluster was founded for
+    /// the logs of that archive, or since a restore of linked logs has begun.
     pub fn is_reserved(&self, name: &str) -> bool {
         self.reserved.contains(name)
     }
@@ -36,6 +36,15 @@ impl Catalog {
             return Err("only a new cluster reserves names".into());
         }
         self.reserved = Arc::new(names.into_iter().collect());
+        Ok(())
+    }
+
+    pub(super) fn reserve_name(&mut self, name: String) -> Checked {
+        let has_room = self.reserved.len() < Self::LOGS_MAX || self.is_reserved(&name);
+        if !has_room || name.len() > Self::NAME_BYTES_MAX {
+            return Err("too many names are reserved, or this one is too long".into());
+        }
+        Arc::make_mut(&mut self.reserved).insert(name);
         Ok(())
     }
 

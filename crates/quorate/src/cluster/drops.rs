@@ -72,12 +72,23 @@ impl Cluster {
 
     fn drop_log<'a>(&'a self, name: &'a str, options: DropOptions) -> Pending<'a, ()> {
         Box::pin(async move {
-            let (mut before, id) = self.look_up_in_catalog(name, self.deadline()).await?;
-            if id.is_none() && options.only.is_none() && before.is_reserved(name) {
-                // That gives its restore up.
-                self.order(vec![Order::Unreserve(name.to_owned())]).await?;
-                return Ok(());
+            match self.drop_present(name, options).await {
+                Err(ClusterError::NotFound(_))
+                    if options.only.is_none() && self.catalog().is_reserved(name) =>
+                {
+                    // That gives its restore up.
+                    let unreserve = Order::Unreserve(name.to_owned());
+                    self.order(vec![unreserve]).await.map(drop)
+                }
+                dropped => dropped,
             }
+        })
+    }
+
+    /// Drops the log that has this name. A reservation of the name stays.
+    pub(super) fn drop_present<'a>(&'a self, name: &'a str, options: DropOptions) -> Pending<'a, ()> {
+        Box::pin(async move {
+            let (mut before, id) = self.look_up_in_catalog(name, self.deadline()).await?;
             let id = id.ok_or_else(|| ClusterError::NotFound(name.to_owned()))?;
             check_is_meant(name, options.only, Some(id))?;
             let log = Arc::clone(&before.logs[&id]);

@@ -444,7 +444,8 @@ macro_rules! erase {
             }
 
             fn program(&self) -> Option<u64> {
-                self.factory.program.filter(|_| self.inner.stores_hashes() != StoresHashes::Never)
+                let has_hashes = self.inner.stores_hashes() != StoresHashes::Never;
+                self.factory.program.filter(|_| has_hashes || self.inner.compares_replies())
             }
 
             fn snapshot(&self) -> AnySnapshot {

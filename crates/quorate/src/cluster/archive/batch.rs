@@ -146,11 +146,36 @@ impl<'a> Batch<'a> {
                 Err(error) => failed.push((name, error)),
             }
         }
-        done.sort_by_key(|report| (report.name.clone(), report.point.time));
-        if failed.is_empty() {
-            Ok(done)
-        } else {
-            Err(ArchiveError::Incomplete { done, failed })
+        outcome_of(done, failed)
+    }
+}
+
+fn outcome_of(mut done: Vec<LogReport>, failed: Vec<(String, ArchiveError)>) -> Result<Vec<LogReport>> {
+    done.sort_by_key(|report| (report.name.clone(), report.point.time));
+    if failed.is_empty() {
+        Ok(done)
+    } else {
+        Err(ArchiveError::Incomplete { done, failed })
+    }
+}
+
+/// Joins the outcomes of two batches. An error of a whole batch counts for the log with this `name`.
+pub(super) fn join(
+    first: Result<Vec<LogReport>>,
+    second: Result<Vec<LogReport>>,
+    name: &str,
+) -> Result<Vec<LogReport>> {
+    let mut all_done = Vec::new();
+    let mut all_failed = Vec::new();
+    for outcome in [first, second] {
+        match outcome {
+            Ok(done) => all_done.extend(done),
+            Err(ArchiveError::Incomplete { done, failed }) => {
+                all_done.extend(done);
+                all_failed.extend(failed);
+            }
+            Err(error) => all_failed.push((name.to_owned(), error)),
         }
     }
+    outcome_of(all_done, all_failed)
 }

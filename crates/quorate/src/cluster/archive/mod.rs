@@ -24,6 +24,7 @@ mod empty;
 mod error;
 mod format;
 mod founding;
+mod linked;
 mod moment;
 mod read;
 mod restore;

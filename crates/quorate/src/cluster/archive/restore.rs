@@ -9,9 +9,10 @@ use quorate_node::runtime::tasks::boxed;
 use quorate_placement::{HostState, LogId, LogSpec, Order};
 use tokio::time::{Instant, sleep};
 
-use super::batch::{Batch, Job};
+use super::batch::{Batch, Job, join};
 use super::format::inventory::Description;
 use super::format::pack::Packs;
+use super::linked::{Linked, Together};
 use super::moment::wall_time;
 use super::read::Source;
 use super::read::history::Histories;
@@ -169,7 +170,7 @@ impl Cluster {
     }
 
     /// Lists the logs that a restore may mean, once the archive has its moment.
-    async fn histories_for(&self, archive: &Archive, restore: &Restore) -> Result<Histories> {
+    pub(super) async fn histories_for(&self, archive: &Archive, restore: &Restore) -> Result<Histories> {
         let name = &restore.source;
         let own = self.cluster_id().await?;
         let sources = archive.sources().await?;
@@ -231,7 +232,7 @@ impl Cluster {
         }
     }
 
-    async fn restore_state(
+    pub(super) async fn restore_state(
         &self,
         mut histories: Histories,
         restore: Restore,
@@ -303,7 +304,7 @@ impl Cluster {
     }
 
     /// Waits for the first uploads of restored logs while they make progress, and notes the others.
-    async fn until_all_are_archived(&self, reports: &mut [LogReport]) {
+    pub(super) async fn until_all_are_archived(&self, reports: &mut [LogReport]) {
         let ids: Vec<_> = reports
             .iter()
             .map(|report| self.archived_id(report))
@@ -374,6 +375,10 @@ impl Cluster {
     /// that it has applied no command. Clients of that log fail with
     /// [`Gone`](crate::ClientError::Gone) then. It never discards an acknowledged write.
     ///
+    /// [Linked](crate::DiskMachine::IS_LINKED) logs, such as those of objects, are restored together,
+    /// and replace no log. If their latest states do not fit each other, they get the latest time
+    /// that the archive covers for all of them.
+    ///
     /// If the store has this cluster and one other, it reads the other.
     ///
     /// # Errors
@@ -415,13 +420,27 @@ impl Cluster {
         let packs = source.packs(archive, None).await?;
         let batch = Batch::new(archive);
         let mut jobs: Vec<Job<'_>> = Vec::new();
+        let mut linked = Linked::new();
         for (name, (_, listed)) in source.inventory.living() {
+            if self.is_linked(&listed.description.kind) {
+                let histories = source.histories_with(archive, name, &packs).await?;
+                linked.insert(name.to_owned(), histories);
+                continue;
+            }
             jobs.push((
                 name,
                 boxed(self.restore_one(&source, &packs, &listed.description, replaces, &batch)),
             ));
         }
-        let mut outcome = batch.run(jobs, AT_ONCE.get()).await;
+        let outcome = batch.run(jobs, AT_ONCE.get()).await;
+        let together = Together {
+            moment: Moment::Latest,
+            replaces: replaces != Replaces::Nothing,
+            is_saved: source.inventory.is_saved,
+        };
+        let first = linked.keys().next().cloned().unwrap_or_default();
+        let of_linked = boxed(self.restore_together(archive, linked, together)).await;
+        let mut outcome = join(outcome, of_linked, &first);
         if let Ok(done) | Err(ArchiveError::Incomplete { done, .. }) = &mut outcome {
             self.until_all_are_archived(done).await;
         }
@@ -466,7 +485,8 @@ impl Cluster {
     ) -> Result<LogReport> {
         let name = &log.name;
         if log.is_in_memory() {
-            return self.create_empty(log).await;
+            let mut report = LogReport::in_memory(name);
+            return self.create_empty(log, &mut report).await.map(|()| report);
         }
         let histories = source.histories_with(batch.archive, name, packs).await?;
         if replaces == Replaces::Nothing
@@ -500,10 +520,9 @@ impl Cluster {
         Box::pin(self.restore_state(histories, restore, batch)).await
     }
 
-    async fn create_empty(&self, log: &Description) -> Result<LogReport> {
-        let mut report = LogReport::in_memory(&log.name);
+    pub(super) async fn create_empty(&self, log: &Description, report: &mut LogReport) -> Result<()> {
         if self.look_up(&log.name, self.deadline()).await?.is_none() {
-            let spec = self.spec_of(log, &mut report);
+            let spec = self.spec_of(log, report);
             let id = LogId::new(
                 self.order(vec![Order::create(&log.name, &log.kind, spec.clone())])
                     .await?,
@@ -512,6 +531,6 @@ impl Cluster {
                 .await?;
             self.add_read_copies(id, &spec).await?;
         }
-        Ok(report)
+        Ok(())
     }
 }

@@ -215,7 +215,7 @@ pub(in crate::cluster) struct Built {
 }
 
 impl Histories {
-    pub(super) fn spans(&self) -> Vec<Span> {
+    pub(crate) fn spans(&self) -> Vec<Span> {
         self.0
             .iter()
             .flat_map(|history| history.chain.spans())
@@ -225,6 +225,13 @@ impl Histories {
     /// Returns the last entry of the latest log.
     pub(crate) fn last(&self) -> Point {
         self.0[self.0.len() - 1].last
+    }
+
+    /// Returns the latest time up to which the archive is known to have all entries of the latest log.
+    pub(crate) fn covered_until(&self) -> Timestamp {
+        // Further entries may have the time of the last one.
+        let before_last = Timestamp(self.last().time.0.saturating_sub(1));
+        before_last.max(self.0[self.0.len() - 1].listed.idle_until)
     }
 
     pub(crate) fn highest_index(&self) -> Position {
