@@ -26,7 +26,7 @@ pub(super) fn exact_hash_of<T: Serialize + ?Sized>(value: &T) -> u64 {
 /// Does what [`hash_of`] does, but the order of the bytes within a text does not count either. So a
 /// `HashMap` that a type shows as a text, for example as JSON, has one hash.
 #[inline]
-pub(crate) fn loose_hash_of<T: Serialize + ?Sized>(value: &T) -> u64 {
+pub fn loose_hash_of<T: Serialize + ?Sized>(value: &T) -> u64 {
     observe(value, Loose)
 }
 

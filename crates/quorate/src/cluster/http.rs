@@ -110,7 +110,7 @@ struct HostSite(Weak<Handle>);
 
 impl HostSite {
     fn host(&self) -> Result<Cluster, String> {
-        let host = self.0.upgrade().map(Cluster);
+        let host = self.0.upgrade().map(|handle| Cluster(handle, None));
         host.ok_or_else(|| ClusterError::Stopped.to_string())
     }
 }

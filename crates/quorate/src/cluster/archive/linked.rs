@@ -129,7 +129,7 @@ impl Cluster {
                 if is_restored {
                     return Ok(LogReport::new(name, histories.last()).with("it had been restored before"));
                 }
-                let mut report = self.begin(name, start, histories, batch).await?;
+                let mut report = self.begin_linked(name, start, histories, batch).await?;
                 report.notes.extend(note.map(str::to_owned));
                 Ok(report)
             };
@@ -168,7 +168,7 @@ impl Cluster {
         }
     }
 
-    async fn begin(
+    async fn begin_linked(
         &self,
         name: &str,
         start: &Start,
