@@ -52,7 +52,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let rent = Command::Pay { to, cents: 30 };
     // The second call only gets the first reply.
     ada.execute_once("rent for May", &rent).await?;
-    assert_eq!(ada.execute_once("rent for May", &rent).await?.reply, Some(70));
+    assert_eq!(
+        ada.execute_once("rent for May", &rent).await?.reply,
+        Some(70)
+    );
 
     let mut bob = wallets.key("bob").watch(&())?;
     while bob.next().await?.reply < 30 {}

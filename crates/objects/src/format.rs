@@ -131,7 +131,10 @@ pub(crate) enum Entry<'a> {
         bytes: &'a [u8],
     },
     /// Gives an object the content of that upload.
-    Replace { key: &'a str, upload: u64 },
+    Replace {
+        key: &'a str,
+        upload: u64,
+    },
 }
 
 impl<'a> Entry<'a> {
@@ -151,7 +154,11 @@ impl<'a> Entry<'a> {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Failure {
     Panicked(String),
-    TooLarge { what: String, bytes: u64, limit: u64 },
+    TooLarge {
+        what: String,
+        bytes: u64,
+        limit: u64,
+    },
     /// The version in force cannot read the command or query.
     Unfit(String),
     /// The object has the former version, and its conversion fails.
@@ -215,9 +222,16 @@ impl Reply {
 pub enum Query {
     /// A key, and the query for its object.
     Object(String, Bytes),
-    Export { key: String, with_timers: bool },
+    Export {
+        key: String,
+        with_timers: bool,
+    },
     /// Keys with this prefix, from the first that is not before `from`.
-    Keys { prefix: String, from: String, limit: u32 },
+    Keys {
+        prefix: String,
+        from: String,
+        limit: u32,
+    },
     LastChange,
     ChangesSince(Position),
     Work(Wanted),

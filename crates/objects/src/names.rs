@@ -84,7 +84,8 @@ impl fmt::Display for LogName<'_> {
 }
 
 pub(crate) fn collection_of(log: &str) -> &str {
-    log.rsplit_once('.').map_or(log, |(collection, _)| collection)
+    log.rsplit_once('.')
+        .map_or(log, |(collection, _)| collection)
 }
 
 /// Returns the hash that chooses the log of a key. No release may change it.

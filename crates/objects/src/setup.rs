@@ -260,7 +260,9 @@ impl Added {
             (kind.switch)(host.clone()).await?;
         }
         let create = |name| (self.create)(host.clone(), name, self.spec.clone());
-        try_join_all(missing.into_iter().map(create)).await.map(drop)
+        try_join_all(missing.into_iter().map(create))
+            .await
+            .map(drop)
     }
 }
 

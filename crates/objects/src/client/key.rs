@@ -195,7 +195,8 @@ impl Logs {
         command: Option<&[u8]>,
         idempotency_key: Option<&str>,
     ) -> Result<Pending<'_, Applied<Reply>>, ObjectError> {
-        if idempotency_key.is_some_and(|key| !(1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len())) {
+        if idempotency_key.is_some_and(|key| !(1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()))
+        {
             return Err(ObjectError::Invalid(format!(
                 "an idempotency key needs 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes"
             )));

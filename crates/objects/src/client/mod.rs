@@ -129,8 +129,11 @@ impl Logs {
             let mut from = Some(after.map_or_default(|key| format!("{key}\0")));
             while let Some(start) = from.filter(|_| found.len() < limit) {
                 // The keys are spread evenly, so twice a log's share is mostly enough.
-                let share = 2 * ((limit - found.len()) / usize::from(self.kind.logs)).min(PAGE_KEYS_MAX) + 8;
-                let pages = (0..self.kind.logs).map(|place| self.page(place, prefix, &start, share));
+                let share = 2
+                    * ((limit - found.len()) / usize::from(self.kind.logs)).min(PAGE_KEYS_MAX)
+                    + 8;
+                let pages =
+                    (0..self.kind.logs).map(|place| self.page(place, prefix, &start, share));
                 let pages = try_join_all(pages).await?;
                 // From there on, one log may have keys that it has not returned yet.
                 from = pages.iter().filter_map(|(_, next)| next.clone()).min();

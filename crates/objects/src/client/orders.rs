@@ -131,7 +131,8 @@ impl Logs {
     fn switch_version(&self) -> Pending<'_, bool> {
         Box::pin(async move {
             let host = self.host()?;
-            if host.catalog().version_of(self.kind.name).max(1) < self.kind.versions.latest.version {
+            if host.catalog().version_of(self.kind.name).max(1) < self.kind.versions.latest.version
+            {
                 for place in 0..self.kind.logs {
                     self.try_conversion(place).await?;
                 }

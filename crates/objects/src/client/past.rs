@@ -7,9 +7,9 @@ use bytes::Bytes;
 use quorate::archive::{Archive, LogReport, Moment, Offline};
 use quorate::{ClusterMachine, FeedEntry, Position, Timestamp, encode_command};
 
+use super::Collection;
 use super::key::decode_export;
 use super::logs::{Kind, Logs};
-use super::Collection;
 use crate::format::{Answer, Entry, Export, Message, Query, Replacement};
 use crate::names::collection_of;
 use crate::{Object, ObjectError, ObjectLog, values};
@@ -70,7 +70,9 @@ impl<O: Object> PastObject<O> {
         offline: &Offline,
     ) -> Result<Self, ObjectError> {
         let name = log_of::<O>(key)?;
-        let log = archive.state::<ObjectLog<O>>(&name, moment, offline).await?;
+        let log = archive
+            .state::<ObjectLog<O>>(&name, moment, offline)
+            .await?;
         let key = key.to_owned();
         let query = Query::Export {
             key: key.clone(),

@@ -207,7 +207,10 @@ fn wake(follower: &Weak<Follower>, changed: Option<Vec<u64>>) {
     let keys = lock(&follower.keys);
     let wake = |watches: &watch::Sender<()>| watches.send_replace(());
     match changed {
-        Some(changed) => changed.iter().filter_map(|key| keys.get(key)).for_each(wake),
+        Some(changed) => changed
+            .iter()
+            .filter_map(|key| keys.get(key))
+            .for_each(wake),
         None => keys.values().for_each(wake),
     }
 }

@@ -33,10 +33,12 @@ impl Shared {
         let theirs = link(&log, &self.log.name).await?;
         let ours = link(&self.log.client, other).await?;
         if theirs.removed.id > ours.received.id {
-            self.propose(Entry::Missed(other, theirs.removed).encode()).await?;
+            self.propose(Entry::Missed(other, theirs.removed).encode())
+                .await?;
         }
         if theirs.received.id > ours.sent.id {
-            self.propose(Entry::Forgot(other, theirs.received).encode()).await?;
+            self.propose(Entry::Forgot(other, theirs.received).encode())
+                .await?;
         }
         Ok(())
     }

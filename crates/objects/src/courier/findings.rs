@@ -57,12 +57,16 @@ impl Courier {
                 "keep `FORMER`. Calls to those objects fail with the reason: restore or delete each",
             ));
         }
-        all.extend(self.is_former_unneeded.then(|| ProgramFinding {
-            what: format!("no copy of its collection keeps anything from before version {version}"),
-            next_step: "remove `FORMER` in the next release. Only restores to earlier moments \
+        all.extend(self.is_former_unneeded.then(|| {
+            ProgramFinding {
+                what: format!(
+                    "no copy of its collection keeps anything from before version {version}"
+                ),
+                next_step: "remove `FORMER` in the next release. Only restores to earlier moments \
                         still need it"
-                .to_owned(),
-            is_note: true,
+                    .to_owned(),
+                is_note: true,
+            }
         }));
         all
     }

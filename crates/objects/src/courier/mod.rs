@@ -193,7 +193,8 @@ impl Courier {
         for batch in work.batches {
             let lane = self.lanes.insert(batch.to.clone(), None);
             let lane = lane.flatten().unwrap_or_default();
-            self.tasks.spawn(lane.deliver(Arc::clone(&self.shared), batch));
+            self.tasks
+                .spawn(lane.deliver(Arc::clone(&self.shared), batch));
         }
         if !work.timers.is_empty() {
             self.busy.timers = true;
@@ -294,7 +295,8 @@ impl Shared {
         // A restore drops all logs of objects before it brings any back. So if this one still
         // serves, the other is of the same time, and gets no message from a discarded future.
         let own = &self.log.client;
-        own.read(ReadLevel::Linearizable, &Query::LastChange).await?;
+        own.read(ReadLevel::Linearizable, &Query::LastChange)
+            .await?;
         Ok((*kind, log))
     }
 }

@@ -138,7 +138,12 @@ impl Shared {
             Err(_) => Err(format!("its handler took over {HANDLER_TIMEOUT:?}")),
         };
         if let Err(why) = &outcome {
-            tracing::warn!(effect = name, id, ?why, "an effect has failed: it comes again");
+            tracing::warn!(
+                effect = name,
+                id,
+                ?why,
+                "an effect has failed: it comes again"
+            );
         }
         let end = Entry::EndEffect {
             name: &name,

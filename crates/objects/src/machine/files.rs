@@ -34,11 +34,11 @@ struct Head {
 
 /// The surroundings of a machine that is about to be made.
 pub(super) struct Place<'a> {
-    log: &'a str,
-    folder: &'a Path,
-    versions: Versions,
-    cache_bytes: usize,
-    waker: Arc<Notify>,
+    pub(super) log: &'a str,
+    pub(super) folder: &'a Path,
+    pub(super) versions: Versions,
+    pub(super) cache_bytes: usize,
+    pub(super) waker: Arc<Notify>,
 }
 
 fn unsupported(why: impl Into<String>) -> io::Error {

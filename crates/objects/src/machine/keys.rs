@@ -26,14 +26,14 @@ const ID_BYTES: usize = 12;
 
 pub(super) fn join(prefix: &[u8], rest: &[u8]) -> RowKey {
     let mut key = RowKey::from(prefix);
-    key.extend_from_slice(rest);
+    key.extend(rest);
     key
 }
 
 /// Returns a prefix that no longer name shares.
 fn named(tag: &[u8], name: &str) -> RowKey {
     let mut key = join(tag, &(name.len() as u16).to_be_bytes());
-    key.extend_from_slice(name.as_bytes());
+    key.extend(name.as_bytes());
     key
 }
 
@@ -61,7 +61,7 @@ pub(super) fn reply(key: &str, idempotency_key: &str) -> RowKey {
 
 pub(super) fn with_id(prefix: &[u8], id: Id) -> RowKey {
     let mut key = join(prefix, &id.index.to_be_bytes());
-    key.extend_from_slice(&id.part.to_be_bytes());
+    key.extend(id.part.to_be_bytes());
     key
 }
 

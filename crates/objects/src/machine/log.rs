@@ -8,8 +8,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use quorate::parts::hash_of;
 use quorate::{
-    ApplyContext, Client, ClusterError, ClusterMachine, DiskMachine, Encoding, LogContext, MalformedSnapshot, Position,
-    RequestError, StateMachine, Timestamp,
+    ApplyContext, Client, ClusterError, ClusterMachine, DiskMachine, Encoding, LogContext,
+    MalformedSnapshot, Position, RequestError, StateMachine, Timestamp,
 };
 
 use super::Machine;

@@ -79,7 +79,11 @@ impl Machine {
     ) -> Result<(Option<Header>, Vec<u8>), Fault> {
         let code = self.versions.get(self.summary.version)?;
         let row = self.store.get(&keys::object(facts.key))?;
-        let (header, before) = row.as_deref().map(|row| self.in_force(row)).transpose()?.unzip();
+        let (header, before) = row
+            .as_deref()
+            .map(|row| self.in_force(row))
+            .transpose()?
+            .unzip();
         let before = before.as_deref();
         let reply = (code.apply)(Run {
             facts,

@@ -7,7 +7,9 @@ use bytes::Bytes;
 use super::{Machine, keys};
 use crate::ObjectError;
 use crate::code::Fault;
-use crate::format::{Answer, Batch, Export, Failure, Header, Link, Listed, Query, Slot, Wanted, Work};
+use crate::format::{
+    Answer, Batch, Export, Failure, Header, Link, Listed, Query, Slot, Wanted, Work,
+};
 use crate::names::Id;
 
 /// Number of the messages or timers in one batch.
@@ -80,7 +82,10 @@ impl Machine {
         let stored = row.as_deref().map(|row| self.in_force(row)).transpose()?;
         // A new log may still wait for its switch.
         let unswitched = |_| Failure::Unfit("this host has only a later one".to_owned());
-        let code = self.versions.get(self.summary.version).map_err(unswitched)?;
+        let code = self
+            .versions
+            .get(self.summary.version)
+            .map_err(unswitched)?;
         (code.query)(stored.as_ref().map(|(_, state)| &**state), query)
     }
 

@@ -51,13 +51,14 @@ impl Machine {
     /// Returns the timers that an object has set for itself.
     fn own_timers(&self, key: &str) -> io::Result<Vec<Slot>> {
         let mut slots = Vec::new();
-        self.store.scan(&keys::timers_of(key), &[], &mut |key, row| {
-            if let (due, true) = keys::read::<Link>(row)? {
-                let id = keys::id_in(key)?;
-                slots.push(Slot { due, id });
-            }
-            Ok(true)
-        })?;
+        self.store
+            .scan(&keys::timers_of(key), &[], &mut |key, row| {
+                if let (due, true) = keys::read::<Link>(row)? {
+                    let id = keys::id_in(key)?;
+                    slots.push(Slot { due, id });
+                }
+                Ok(true)
+            })?;
         Ok(slots)
     }
 

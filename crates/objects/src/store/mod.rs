@@ -111,7 +111,8 @@ impl Store {
         self.flush()?;
         drop(self.rows.table);
         let database = Arc::into_inner(self.rows.database);
-        let database = database.ok_or_else(|| io::Error::other("a snapshot is still being read"))?;
+        let database =
+            database.ok_or_else(|| io::Error::other("a snapshot is still being read"))?;
         database.close().map_err(io::Error::other)?;
         Ok(Closed {
             totals: self.totals,

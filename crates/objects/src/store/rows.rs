@@ -6,7 +6,9 @@ use std::io;
 use std::ops::{Bound, Deref};
 use std::sync::Arc;
 
-use redb::{AccessGuard, Database, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition};
+use redb::{
+    AccessGuard, Database, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition,
+};
 use smallvec::SmallVec;
 
 pub(super) const TABLE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("rows");
