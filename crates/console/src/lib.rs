@@ -47,6 +47,7 @@ mod link;
 mod log_output;
 mod machines;
 mod moments;
+mod objects;
 mod output;
 mod paths;
 mod run;
@@ -88,6 +89,7 @@ pub struct Console {
     machines: Machines,
     /// Name of the kind that was added last.
     last_kind: String,
+    objects: quorate_objects::Objects,
     configure: Vec<Configure>,
 }
 
@@ -100,6 +102,7 @@ impl Console {
             command: None,
             machines: Machines::default(),
             last_kind: String::new(),
+            objects: quorate_objects::Objects::new(),
             configure: Vec::new(),
         }
     }
@@ -177,7 +180,7 @@ impl Console {
 
     /// Adds the machines and the release to a config, for a program that starts its own [`Cluster`].
     pub fn apply_to(&self, config: ClusterConfig) -> ClusterConfig {
-        let config = config.release(&self.release);
+        let config = self.objects.apply_to(config.release(&self.release));
         self.configure
             .iter()
             .fold(config, |config, change| change(config))

@@ -1,0 +1,44 @@
+//! Collections of objects.
+
+use std::fmt;
+
+use quorate::LogSpec;
+use quorate_objects::{DueEffect, Effect, Object};
+
+use crate::Console;
+
+impl Console {
+    /// Adds the collection of `O`, as [`quorate_objects::Objects::collection`] does. The commands
+    /// name one of its objects as `COLLECTION/KEY`.
+    ///
+    /// # Panics
+    /// If its name is invalid, or that of another collection.
+    #[track_caller]
+    pub fn objects<O: Object>(self) -> Self {
+        self.objects_with::<O>(LogSpec::default())
+    }
+
+    /// Does the same with the policy and the copies that its logs get when they are created.
+    ///
+    /// # Panics
+    /// As [`Self::objects`], or if the policy can lose acknowledged writes.
+    #[track_caller]
+    pub fn objects_with<O: Object>(mut self, spec: LogSpec) -> Self {
+        self.objects = self.objects.collection_with::<O>(spec);
+        self
+    }
+
+    /// Sets the handler of the effects `E`, as [`quorate_objects::Objects::on_effect`] does.
+    pub fn on_effect<E, F, Error>(
+        mut self,
+        handler: impl Fn(DueEffect<E>) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        E: Effect,
+        F: Future<Output = Result<(), Error>> + Send + 'static,
+        Error: fmt::Display,
+    {
+        self.objects = self.objects.on_effect(handler);
+        self
+    }
+}
