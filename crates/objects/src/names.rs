@@ -123,7 +123,10 @@ mod tests {
     fn keys_keep_their_logs() {
         let log = |key| LogName::of_key("wallets", 8, key).to_string();
         let logs = ["acme", "ada", "a/b", "खाता"].map(log);
-        assert_eq!(logs.join(" "), "GOLDEN");
+        assert_eq!(
+            logs.join(" "),
+            "wallets.2of8 wallets.8of8 wallets.5of8 wallets.6of8"
+        );
     }
 
     #[test]

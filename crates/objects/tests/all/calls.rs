@@ -117,7 +117,7 @@ async fn the_health_names_a_message_that_is_set_aside_until_it_is_repeated() {
     until_balance(&wallets, "bob", 4).await;
     until("it is gone", async || !health_says(host, "aside").await).await;
 
-    let lossy = "primary-backup/push/one".parse().unwrap();
+    let lossy = "primary-backup/push/one/local".parse().unwrap();
     let refused = host.set_policy(&wallets.log_names()[0], lossy).await;
     assert!(refused.is_err_and(|error| error.to_string().contains("messages")));
     cluster.shutdown().await;
