@@ -109,7 +109,8 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         ),
         // They use only what any other program has.
         "quorate-sqlite" | "quorate-objects" => (&["quorate"], &[]),
-        "quorate-console" => (&["quorate", "quorate-objects"], &["quorate-sqlite"]),
+        "quorate-http" => (&["quorate", "quorate-objects"], &[]),
+        "quorate-console" => (&["quorate", "quorate-http", "quorate-objects"], &["quorate-sqlite"]),
         "quorate-stored-data" => (&["quorate", "quorate-console", "quorate-sqlite"], &[]),
         "quorate-tutorial" | "quorate-jobs" | "quorate-s3-test" => {
             (&["quorate", "quorate-console"], &[])

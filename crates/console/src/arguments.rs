@@ -164,6 +164,9 @@ pub(crate) enum Command {
         /// Prints the key for the clients of the secret in this file. Nobody can join with that key
         #[arg(long, value_name = "FILE")]
         clients: Option<PathBuf>,
+        /// Prints the token for `run --api` of the secret in this file
+        #[arg(long, value_name = "FILE", conflicts_with = "clients")]
+        token: Option<PathBuf>,
     },
     /// Prints the script with which a shell completes these commands
     Completions {

@@ -36,6 +36,7 @@
 #![cfg_attr(not(unix), allow(dead_code, reason = "only Unix has the socket"))]
 
 mod advice;
+mod api;
 mod arguments;
 mod client;
 mod durations;
@@ -74,6 +75,7 @@ use self::failure::{Failure, SETTINGS};
 use self::machines::{Format, Machines, OwnEncoding, Typed};
 use self::output::Terminal;
 pub use clap;
+pub use quorate_http::axum;
 
 /// Result of a service. An error ends the process.
 pub type Outcome = Result<(), Box<dyn std::error::Error + Send + Sync>>;
@@ -90,6 +92,7 @@ pub struct Console {
     /// Name of the kind that was added last.
     last_kind: String,
     objects: quorate_objects::Objects,
+    api: api::Served,
     configure: Vec<Configure>,
 }
 
@@ -103,6 +106,7 @@ impl Console {
             machines: Machines::default(),
             last_kind: String::new(),
             objects: quorate_objects::Objects::new(),
+            api: api::Served::default(),
             configure: Vec::new(),
         }
     }
@@ -118,7 +122,7 @@ impl Console {
 
     /// Does the same as [`ClusterConfig::machine_with`] does.
     pub fn machine_with<S>(
-        self,
+        mut self,
         kind: &str,
         empty: impl Fn(&LogContext) -> S + Send + Sync + 'static,
     ) -> Self
@@ -127,6 +131,7 @@ impl Console {
     {
         let name = kind.to_owned();
         let empty = Arc::new(empty);
+        self.api.add(|api| api.logs::<S>(kind));
         self.with_format::<S, Typed>(kind).configure(move |config| {
             let empty = Arc::clone(&empty);
             config.machine_with(&name, move |log| empty(log))
@@ -225,8 +230,9 @@ impl Console {
             Err(failure) => Err(failure),
             Ok(call) => match call.line.command {
                 Command::Run(_) => run::run(&self, call, service).await,
-                Command::Secret { clients } => {
-                    secret::print(clients.as_deref(), call.line.global.json, &mut terminal)
+                Command::Secret { clients, token } => {
+                    let is_json = call.line.global.json;
+                    secret::print(clients.as_deref(), token.as_deref(), is_json, &mut terminal)
                 }
                 Command::Completions { shell } => {
                     let mut script = Vec::new();

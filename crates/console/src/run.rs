@@ -15,7 +15,7 @@ use crate::failure::{FAILED, Failure, UNAVAILABLE};
 use crate::settings::Settings;
 use crate::signals::Signals;
 use crate::socket::{self, Listener};
-use crate::{Console, Outcome, Result, host, log_output};
+use crate::{Console, Outcome, Result, api, host, log_output};
 
 /// Time that the service gets to end, once the host has stopped.
 const SERVICE_GRACE: Duration = Duration::from_secs(2);
@@ -33,12 +33,14 @@ pub(crate) async fn run<A>(
         unreachable!("the command is `run`");
     };
     log_output::begin(&settings.log)?;
+    let port = api::bind(&settings).await?;
     let mut signals = Signals::take().map_err(|error| Failure::new(SYSTEM, error))?;
     let cluster = tokio::select! {
         cluster = start(console, &settings, &call.line.global) => cluster?,
         // A start is as safe to cut off as a crash, and may wait for a name server.
         () = signals.next_stop() => std::process::exit(0),
     };
+    let api = console.api.start(port, &cluster);
     system::tell_ready();
     tracing::info!(
         id = settings.id,
@@ -69,6 +71,7 @@ pub(crate) async fn run<A>(
         if !service.is_terminated() {
             let _ = timeout(SERVICE_GRACE, &mut service).await;
         }
+        api.await;
         end
     };
     let end = tokio::select! {

@@ -9,11 +9,17 @@ use crate::Result;
 use crate::failure::{FILE, Failure, SETTINGS};
 use crate::output::Terminal;
 
-/// Prints a new secret, or the key for the clients of the one in the file `clients`.
-pub(crate) fn print(clients: Option<&Path>, is_json: bool, terminal: &mut Terminal) -> Result {
-    let mut line = match clients {
-        Some(file) => open(file)?.client_key(),
-        None => Secret::generate(),
+/// Prints a new secret. Given the file of one, it prints its key for `clients`, or its `token`.
+pub(crate) fn print(
+    clients: Option<&Path>,
+    token: Option<&Path>,
+    is_json: bool,
+    terminal: &mut Terminal,
+) -> Result {
+    let mut line = match (clients, token) {
+        (Some(file), _) => open(file)?.client_key(),
+        (_, Some(file)) => open(file)?.http_tokens().swap_remove(0),
+        _ => Secret::generate(),
     };
     if is_json {
         line = Value::String(line).to_string();

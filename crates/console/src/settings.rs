@@ -53,17 +53,12 @@ pub(crate) struct Settings {
     #[arg(long, env = "QUORATE_REUSE_ID")]
     reuse_id: bool,
     /// File with the secret of all hosts, from the command `secret`. It encrypts and guards the ports for hosts and clients. Needed off loopback
-    #[arg(
-        long,
-        env = "QUORATE_SECRET",
-        value_name = "FILE",
-        conflicts_with = "tls_cert"
-    )]
-    secret: Option<PathBuf>,
+    #[arg(long, env = "QUORATE_SECRET", value_name = "FILE")]
+    pub(crate) secret: Option<PathBuf>,
     /// Admits hosts and clients without a secret: whoever reaches a port can read and change all data. With --secret, it lets a running cluster get one
     #[arg(long, env = "QUORATE_INSECURE")]
-    insecure: bool,
-    /// This host's certificate, in place of --secret
+    pub(crate) insecure: bool,
+    /// This host's certificate, in place of --secret, which then only guards --api
     #[arg(long, env = "QUORATE_TLS_CERT", value_name = "FILE", requires_all = ["tls_key", "tls_ca"])]
     tls_cert: Option<PathBuf>,
     /// Private key of that certificate
@@ -85,6 +80,9 @@ pub(crate) struct Settings {
     /// Address for the page, the metrics and the probes. It has no password [default: none]
     #[arg(long, env = "QUORATE_PAGE", value_name = "HOST:PORT")]
     pub(crate) page: Option<String>,
+    /// Address that serves all objects and typed logs as JSON over HTTP. With --secret, callers need its token [default: none]
+    #[arg(long, env = "QUORATE_API", value_name = "HOST:PORT")]
+    pub(crate) api: Option<String>,
     /// Directory that all hosts share, or a URL such as `s3://shop`, to which all logs are uploaded
     #[arg(long, env = "QUORATE_ARCHIVE")]
     archive: Option<String>,
@@ -167,7 +165,10 @@ impl Settings {
         );
         config = set(config, self.budget_bytes, ClusterConfig::budget);
         config = set(config, &self.accept_build, ClusterConfig::accept_build);
-        let secret = self.secret.as_deref().map(crate::secret::open);
+        // The config refuses a secret beside certificates, which only `--api` has a use for.
+        let is_for_hosts = self.tls_cert.is_none() || self.api.is_none();
+        let secret = self.secret.as_deref().filter(|_| is_for_hosts);
+        let secret = secret.map(crate::secret::open);
         config = set(config, secret.transpose()?, ClusterConfig::secret);
         config = set(
             config,

@@ -14,7 +14,7 @@ impl Console {
     /// # Panics
     /// If its name is invalid, or that of another collection.
     #[track_caller]
-    pub fn objects<O: Object>(self) -> Self {
+    pub fn objects<O: Object<Command: Send + Sync, Query: Send + Sync>>(self) -> Self {
         self.objects_with::<O>(LogSpec::default())
     }
 
@@ -23,8 +23,12 @@ impl Console {
     /// # Panics
     /// As [`Self::objects`], or if the policy can lose acknowledged writes.
     #[track_caller]
-    pub fn objects_with<O: Object>(mut self, spec: LogSpec) -> Self {
+    pub fn objects_with<O: Object<Command: Send + Sync, Query: Send + Sync>>(
+        mut self,
+        spec: LogSpec,
+    ) -> Self {
         self.objects = self.objects.collection_with::<O>(spec);
+        self.api.add(quorate_http::Api::objects::<O>);
         self
     }
 

@@ -1,4 +1,5 @@
-//! Values of a program as JSON, in a form that can be read back.
+//! Values of a program as JSON, in a form that can be read back. The console shares it, and it may
+//! change in any release.
 //!
 //! | JSON has no form for | so it is |
 //! |---|---|
@@ -9,8 +10,8 @@
 mod reader;
 mod shown;
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::io::{self, Write};
 
 use ciborium::Value;
 use serde::Serialize;
@@ -18,63 +19,53 @@ use serde::de::DeserializeOwned;
 
 use self::reader::Reader;
 use self::shown::Shown;
-use crate::Result;
-use crate::failure::{Failure, SETTINGS};
-use crate::output::unwritten;
 
 const SOME: &str = "Some";
 
-/// Writes any value as JSON, and a line end.
-pub(crate) fn write_json(
-    output: &mut dyn Write,
-    value: &impl Serialize,
-    is_pretty: bool,
-) -> Result {
-    let value = Shown::new(value);
-    let write = |output: &mut dyn Write| {
-        if is_pretty {
-            serde_json::to_writer_pretty(output, &value)
-        } else {
-            serde_json::to_writer(output, &value)
-        }
-    };
-    // A trial first, because half an output could not be taken back.
-    write(&mut io::sink())
-        .map_err(|error| Failure::refused(format_args!("the value cannot be shown: {error}")))?;
-    write(output).map_err(|error| unwritten(error.into()))?;
-    output.write_all(b"\n").map_err(unwritten)
+/// Returns a value in the form for `serde_json`.
+pub fn shown(value: &impl Serialize) -> impl Serialize {
+    Shown::new(value)
 }
 
-pub(crate) fn json(value: &impl Serialize, is_pretty: bool) -> Result<String> {
-    let mut bytes = Vec::new();
-    write_json(&mut bytes, value, is_pretty)?;
-    Ok(String::from_utf8(bytes).expect("JSON is text"))
+pub(crate) fn to_string(value: &impl Serialize) -> serde_json::Result<String> {
+    serde_json::to_string(&Shown::new(value))
 }
 
-/// Reads JSON. A text or the name of a variant needs no quotes, and `()` needs no text.
-pub(crate) fn parse<T: Serialize + DeserializeOwned>(what: &str, text: &str) -> Result<T> {
-    let invalid = |why| {
-        Failure::new(
-            SETTINGS,
-            format!("{text:?} is no {what} of this log: {why}"),
-        )
-    };
-    // Unlike the tree of `serde_json`, this one keeps the order of keys, and repeated ones.
-    let tree = serde_json::from_str::<Value>(if text.is_empty() { "null" } else { text });
+/// Reads JSON of up to 127 levels. `()` needs no text.
+pub(crate) fn read<T: Serialize + DeserializeOwned>(json: &[u8]) -> Result<T, String> {
+    read_tree(&parse(json)?)
+}
+
+/// Reads JSON in which a text or the name of a variant needs no quotes, and `()` needs no text.
+pub fn read_word<T: Serialize + DeserializeOwned>(text: &str) -> Result<T, String> {
+    let tree = parse(text.as_bytes());
     let is_json = !text.is_empty() && (tree.is_ok() || text.starts_with(['{', '[']));
-    let as_json = tree.map_err(|error| error.to_string());
-    as_json.and_then(|tree| read(&tree)).or_else(|error| {
-        read(&text.into()).map_err(|as_word| invalid(if is_json { error } else { as_word }))
+    tree.and_then(|tree| read_tree(&tree)).or_else(|error| {
+        read_tree(&text.into()).map_err(|as_word| if is_json { error } else { as_word })
     })
 }
 
-fn read<T: Serialize + DeserializeOwned>(given: &Value) -> Result<T, String> {
-    let value = T::deserialize(Reader(given)).map_err(|error| error.to_string())?;
+/// Returns a tree that, unlike that of `serde_json`, keeps the order of keys, and repeated ones.
+fn parse(json: &[u8]) -> Result<Value, String> {
+    if json.is_empty() {
+        return Ok(Value::Null);
+    }
+    serde_json::from_slice(json).map_err(|error| error.to_string())
+}
+
+fn read_tree<T: Serialize + DeserializeOwned>(given: &Value) -> Result<T, String> {
+    let unchecked = RefCell::default();
+    let value = T::deserialize(Reader::new(given, &unchecked));
+    let value = value.map_err(|error| error.to_string())?;
+    let unchecked = unchecked.into_inner();
+    if unchecked.is_empty() {
+        return Ok(value);
+    }
     // With `flatten` or a tag, serde drops a field without telling the reader.
-    let shown = json(&value, false).map_err(|failure| failure.why)?;
-    let shown: Value = serde_json::from_str(&shown).map_err(|error| error.to_string())?;
-    let kept = filled_keys(&shown, |_| true);
-    match filled_keys(given, is_filled).difference(&kept).next() {
+    let shown = to_string(&value).map_err(|error| error.to_string())?;
+    let kept = all_keys(&parse(shown.as_bytes())?);
+    let is_lost = |key: &&String| !kept.contains(&key.to_lowercase());
+    match unchecked.iter().find(is_lost) {
         Some(key) => Err(format!("it has no field `{key}`")),
         None => Ok(value),
     }
@@ -92,18 +83,14 @@ fn is_filled(value: &Value) -> bool {
     }
 }
 
-/// Returns the keys at any depth whose values `count`, in lower case.
-fn filled_keys(tree: &Value, count: fn(&Value) -> bool) -> BTreeSet<String> {
+/// Returns the keys at any depth, in lower case.
+fn all_keys(tree: &Value) -> BTreeSet<String> {
     let mut keys = BTreeSet::new();
     let mut open = vec![tree];
     while let Some(value) = open.pop() {
         open.extend(value.as_array().into_iter().flatten());
         for (key, value) in value.as_map().into_iter().flatten() {
-            keys.extend(
-                key.as_text()
-                    .filter(|_| count(value))
-                    .map(str::to_lowercase),
-            );
+            keys.extend(key.as_text().map(str::to_lowercase));
             open.push(value);
         }
     }
@@ -128,6 +115,7 @@ mod tests {
         Bytes(Bytes),
         Seats(BTreeMap<(u8, IpAddr), BTreeMap<u8, bool>>),
         Order {
+            #[serde(alias = "amount")]
             count: u32,
             #[allow(clippy::option_option, reason = "that is how a change clears a value")]
             limit: Option<Option<u64>>,
@@ -156,11 +144,11 @@ mod tests {
             r#"{"Order":{"count":1,"limit":5}}"#,
             r#"{"Tagged":{"type":"Pay","note":"a"}}"#,
         ] {
-            let shown = parse::<Command>("command", text).and_then(|value| json(&value, false));
-            assert_eq!(shown, Ok(format!("{text}\n")));
+            let shown = read_word::<Command>(text).map(|value| to_string(&value).ok());
+            assert_eq!(shown, Ok(Some(text.to_owned())));
         }
-        assert_eq!(parse("command", "Tick"), Ok(Command::Tick));
-        assert_eq!(parse("command", "17"), Ok("17".to_owned()));
+        assert_eq!(read_word("Tick"), Ok(Command::Tick));
+        assert_eq!(read_word("17"), Ok("17".to_owned()));
     }
 
     #[test]
@@ -169,10 +157,33 @@ mod tests {
             (r#"{"Order":{"count":1,"limt":0}}"#, "field `limt`"),
             (r#"{"Order":{"count":1,"count":2}}"#, "field `count`"),
             (r#"{"Tagged":{"type":"Pay","nose":"a"}}"#, "field `nose`"),
+            (r#"{"Order":{"count":"many"}}"#, "`count`: invalid type"),
             (r#"{"Real":[1,2,3]}"#, "length 3"),
         ] {
-            let why = parse::<Command>("command", text).expect_err(text).why;
+            let why = read_word::<Command>(text).expect_err(text);
             assert!(why.contains(part), "{why}");
         }
+    }
+
+    #[test]
+    fn a_renamed_field_is_read_by_its_former_name() {
+        let order = Command::Order {
+            count: 1,
+            limit: None,
+        };
+        assert_eq!(read(br#"{"Order":{"amount":1}}"#), Ok(order));
+    }
+
+    #[test]
+    fn no_text_exhausts_the_stack() {
+        #[derive(Debug, Serialize, Deserialize)]
+        struct Chain(Option<Box<Self>>);
+        #[derive(Debug, Serialize, Deserialize)]
+        struct Tree(Vec<Self>);
+
+        let why = read::<Chain>(b"1").expect_err("it never reads the number");
+        assert!(why.contains("nested too deeply"), "{why}");
+        let tree = |levels| read::<Tree>(("[".repeat(levels) + &"]".repeat(levels)).as_bytes());
+        assert!(tree(127).is_ok() && tree(128).is_err() && tree(100_000).is_err());
     }
 }

@@ -1,22 +1,74 @@
 //! Reads a value from a tree of JSON, and refuses the fields that its type lacks.
 
+use std::cell::RefCell;
+
 use ciborium::Value;
-use serde::de::value::{Error, MapDeserializer, SeqDeserializer};
+use serde::de::value::{Error, SeqDeserializer};
 use serde::de::{
-    DeserializeSeed, Deserializer, EnumAccess, Error as _, IntoDeserializer, VariantAccess, Visitor,
+    DeserializeSeed, Deserializer, EnumAccess, Error as _, IntoDeserializer, MapAccess,
+    VariantAccess, Visitor,
 };
 use serde::forward_to_deserialize_any;
 
-use super::SOME;
+use super::{SOME, is_filled};
+
+/// Number of the options and newtypes around one value. A recursive type could go on forever.
+const WRAPPERS_MAX: u8 = 8;
 
 #[derive(Clone, Copy)]
-pub(super) struct Reader<'de>(pub(super) &'de Value);
+pub(super) struct Reader<'de> {
+    value: &'de Value,
+    wrappers: u8,
+    /// Keys with filled values that were read without a list of the fields.
+    unchecked: &'de RefCell<Vec<String>>,
+}
+
+impl<'de> Reader<'de> {
+    pub(super) const fn new(value: &'de Value, unchecked: &'de RefCell<Vec<String>>) -> Self {
+        Self {
+            value,
+            wrappers: 0,
+            unchecked,
+        }
+    }
+
+    const fn of(self, value: &'de Value) -> Self {
+        Self::new(value, self.unchecked)
+    }
+
+    fn wrapped(self) -> Result<Self, Error> {
+        if self.wrappers == WRAPPERS_MAX {
+            return Err(Error::custom("its type is nested too deeply"));
+        }
+        Ok(Self {
+            wrappers: self.wrappers + 1,
+            ..self
+        })
+    }
+
+    fn visit_pairs<V: Visitor<'de>>(
+        self,
+        pairs: impl Iterator<Item = [&'de Value; 2]>,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        let mut pairs = Pairs {
+            reader: self,
+            rest: pairs,
+            present: None,
+        };
+        let value = visitor.visit_map(&mut pairs)?;
+        match pairs.rest.next() {
+            Some(_) => Err(Error::custom("it has too many fields")),
+            None => Ok(value),
+        }
+    }
+}
 
 /// Defines the methods for types that may also be given as text, as the key of a map has to be.
 macro_rules! also_from_text {
     ($($method:ident => $visit:ident,)*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-            match self.0.as_text().and_then(|text| text.parse().ok()) {
+            match self.value.as_text().and_then(|text| text.parse().ok()) {
                 Some(value) => visitor.$visit(value),
                 None => self.deserialize_any(visitor),
             }
@@ -28,7 +80,7 @@ impl<'de> Deserializer<'de> for Reader<'de> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        match self.0 {
+        match self.value {
             Value::Bool(truth) => visitor.visit_bool(*truth),
             Value::Integer(integer) => match u64::try_from(*integer) {
                 Ok(natural) => visitor.visit_u64(natural),
@@ -36,11 +88,13 @@ impl<'de> Deserializer<'de> for Reader<'de> {
             },
             Value::Float(real) => visitor.visit_f64(*real),
             Value::Text(text) => visitor.visit_borrowed_str(text),
-            Value::Array(items) => {
-                SeqDeserializer::new(items.iter().map(Reader)).deserialize_any(visitor)
-            }
+            Value::Array(items) => SeqDeserializer::new(items.iter().map(|item| self.of(item)))
+                .deserialize_any(visitor),
             Value::Map(entries) => {
-                visit_pairs(entries.iter().map(|(key, value)| [key, value]), visitor)
+                let filled = entries.iter().filter(|(_, value)| is_filled(value));
+                let keys = filled.filter_map(|(key, _)| key.as_text());
+                self.unchecked.borrow_mut().extend(keys.map(str::to_owned));
+                self.visit_pairs(entries.iter().map(|(key, value)| [key, value]), visitor)
             }
             _ => visitor.visit_unit(),
         }
@@ -63,12 +117,12 @@ impl<'de> Deserializer<'de> for Reader<'de> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        match self.0.as_map().map(Vec::as_slice) {
-            _ if self.0.is_null() => visitor.visit_none(),
+        match self.value.as_map().map(Vec::as_slice) {
+            _ if self.value.is_null() => visitor.visit_none(),
             Some([(key, inner @ Value::Null)]) if key.as_text() == Some(SOME) => {
-                visitor.visit_some(Reader(inner))
+                visitor.visit_some(self.of(inner))
             }
-            _ => visitor.visit_some(self),
+            _ => visitor.visit_some(self.wrapped()?),
         }
     }
 
@@ -77,7 +131,7 @@ impl<'de> Deserializer<'de> for Reader<'de> {
         _: &'static str,
         visitor: V,
     ) -> Result<V::Value, Error> {
-        visitor.visit_newtype_struct(self)
+        visitor.visit_newtype_struct(self.wrapped()?)
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -85,9 +139,9 @@ impl<'de> Deserializer<'de> for Reader<'de> {
             [key, value] => Some([key, value]),
             _ => None,
         };
-        let items = self.0.as_array();
+        let items = self.value.as_array();
         match items.and_then(|items| items.iter().map(as_pair).collect::<Option<Vec<_>>>()) {
-            Some(pairs) => visit_pairs(pairs.into_iter(), visitor),
+            Some(pairs) => self.visit_pairs(pairs.into_iter(), visitor),
             None => self.deserialize_any(visitor),
         }
     }
@@ -98,11 +152,13 @@ impl<'de> Deserializer<'de> for Reader<'de> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        let entries = self.0.as_map().into_iter().flatten();
-        let mut keys = entries.filter_map(|(key, _)| key.as_text());
+        let Some(entries) = self.value.as_map() else {
+            return self.deserialize_any(visitor);
+        };
+        let mut keys = entries.iter().filter_map(|(key, _)| key.as_text());
         match keys.find(|key| !fields.contains(key)) {
             Some(key) => Err(Error::unknown_field(key, fields)),
-            None => self.deserialize_any(visitor),
+            None => self.visit_pairs(entries.iter().map(|(key, value)| [key, value]), visitor),
         }
     }
 
@@ -112,9 +168,12 @@ impl<'de> Deserializer<'de> for Reader<'de> {
         _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        match (self.0.as_text(), self.0.as_map().map(Vec::as_slice)) {
+        match (self.value.as_text(), self.value.as_map().map(Vec::as_slice)) {
             (Some(name), _) => visitor.visit_enum(name.into_deserializer()),
-            (_, Some([(name, content)])) => visitor.visit_enum(Variant { name, content }),
+            (_, Some([(name, content)])) => visitor.visit_enum(Variant {
+                name: self.of(name),
+                content: self.of(content),
+            }),
             _ => self.deserialize_any(visitor),
         }
     }
@@ -124,12 +183,33 @@ impl<'de> Deserializer<'de> for Reader<'de> {
     }
 }
 
-fn visit_pairs<'de, V: Visitor<'de>>(
-    pairs: impl Iterator<Item = [&'de Value; 2]>,
-    visitor: V,
-) -> Result<V::Value, Error> {
-    let pairs = pairs.map(|[key, value]| (Reader(key), Reader(value)));
-    MapDeserializer::new(pairs).deserialize_any(visitor)
+/// The entries of a map. An error in a value names its key.
+struct Pairs<'de, I> {
+    reader: Reader<'de>,
+    rest: I,
+    present: Option<[&'de Value; 2]>,
+}
+
+impl<'de, I: Iterator<Item = [&'de Value; 2]>> MapAccess<'de> for Pairs<'de, I> {
+    type Error = Error;
+
+    fn next_key_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, Error> {
+        self.present = self.rest.next();
+        let key = self.present.map(|[key, _]| self.reader.of(key));
+        key.map(|key| seed.deserialize(key)).transpose()
+    }
+
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
+        let [key, value] = self.present.take().expect("a key comes before its value");
+        let value = seed.deserialize(self.reader.of(value));
+        value.map_err(|error| match key.as_text() {
+            Some(key) => Error::custom(format_args!("`{key}`: {error}")),
+            None => error,
+        })
+    }
 }
 
 impl<'de> IntoDeserializer<'de> for Reader<'de> {
@@ -141,8 +221,8 @@ impl<'de> IntoDeserializer<'de> for Reader<'de> {
 }
 
 struct Variant<'de> {
-    name: &'de Value,
-    content: &'de Value,
+    name: Reader<'de>,
+    content: Reader<'de>,
 }
 
 impl<'de> EnumAccess<'de> for Variant<'de> {
@@ -153,7 +233,7 @@ impl<'de> EnumAccess<'de> for Variant<'de> {
         self,
         seed: S,
     ) -> Result<(S::Value, Reader<'de>), Error> {
-        Ok((seed.deserialize(Reader(self.name))?, Reader(self.content)))
+        Ok((seed.deserialize(self.name)?, self.content))
     }
 }
 
