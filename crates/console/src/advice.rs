@@ -80,6 +80,7 @@ impl Wording for Advice {
             let commands = steps.iter().filter_map(|step| lines.of(step));
             finding.commands = commands.flatten().collect();
         }
+        crate::objects::advice::add_commands(&self.console, health);
     }
 }
 
@@ -178,7 +179,7 @@ fn once(line: CommandLine, condition: &str) -> CommandLine {
 
 /// Returns a user's text as one positional argument, which neither the shell nor the console takes
 /// for anything else.
-fn argument(text: &str) -> String {
+pub(crate) fn argument(text: &str) -> String {
     let end_of_flags = if text.starts_with('-') { "-- " } else { "" };
     let is_plain = |char: char| char.is_ascii_alphanumeric() || "-_./:@+".contains(char);
     if text.chars().all(is_plain) {

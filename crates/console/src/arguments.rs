@@ -27,7 +27,7 @@ const RUN: &str = "Runs a host until it is stopped. Each setting can also be a v
 /// Runs a host of this service, and looks after its cluster.
 ///
 /// All commands but `run`, `secret`, `rescue` and `verify` need a host that runs on this machine. Any host
-/// will do.
+/// will do. In place of a log, most take an object as COLLECTION/KEY, or a whole collection.
 #[derive(Debug, Parser)]
 #[command(after_help = EXIT_CODES, arg_required_else_help = true)]
 pub(crate) struct Line {
@@ -105,13 +105,13 @@ pub(crate) enum Command {
     },
     #[command(flatten)]
     Order(Order),
-    /// Prints the state of a log, or the schema of a database
+    /// Prints the state of a log or an object, the schema of a database, or the counts of a collection
     Show {
         log: String,
         #[command(flatten)]
         view: View,
     },
-    /// Asks a log a query
+    /// Asks a log or an object a query
     Query {
         log: String,
         /// The query as JSON. A single word needs no quotes
@@ -124,7 +124,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         view: View,
     },
-    /// Writes a command to a log, as a client would
+    /// Writes a command to a log or an object, as a client would
     Execute {
         log: String,
         /// The command as JSON. A single word needs no quotes, and `-` reads standard input
@@ -143,8 +143,10 @@ pub(crate) enum Command {
         #[command(flatten)]
         view: View,
     },
-    /// Lists the commands that a log has applied, from the archive
+    /// Lists the commands that a log or an object has got, from the archive
     Commands(Commands),
+    #[command(flatten)]
+    Objects(crate::objects::arguments::ObjectCommand),
     /// Lists the moments to which a log can be restored, or all logs in the archive
     Spans {
         log: Option<String>,
@@ -153,7 +155,7 @@ pub(crate) enum Command {
     },
     /// Saves the present state of a log to a file, or that of all logs to an archive
     Backup(Backup),
-    /// Sets a log back to a moment or a backup, or restores all logs into a new cluster
+    /// Sets a log, an object or all collections back to a moment, a log to a backup, or restores all logs into a new cluster
     Restore(Restore),
     /// Saves the logs from the directories of stopped hosts, for `restore --from`
     Rescue(Rescue),
@@ -217,7 +219,7 @@ pub(crate) enum Order {
         #[command(flatten)]
         goals: Goals,
     },
-    /// Deletes a log with all its data
+    /// Deletes a log with all its data, or an object
     Drop {
         log: String,
         /// Refuses unless the name means the log with this id, as `logs --json` shows it
@@ -227,7 +229,7 @@ pub(crate) enum Order {
         #[arg(long)]
         unarchived: bool,
     },
-    /// Erases what a log has deleted from the disks of its hosts, and lets it expire in the archive
+    /// Erases what a log or a collection has deleted from the disks of its hosts, and lets it expire in the archive
     Erase { log: String },
     /// Changes the protocol, the replication mode or the guarantees of a running log
     Policy {
@@ -424,6 +426,9 @@ pub(crate) struct Restore {
     /// Restores the latest state of all logs. It leaves those alone that have taken a write
     #[arg(long, group = "logs", conflicts_with_all = ["at", "before", "file", "new_name", "policy", "copies"])]
     all: bool,
+    /// Sets all objects of all collections back to one time, together with their messages
+    #[arg(long, group = "logs", conflicts_with_all = ["file", "new_name", "log_id", "policy", "copies"])]
+    pub(crate) objects: bool,
     #[command(flatten)]
     pub(crate) when: When,
     /// Reads this backup or SQLite file, in place of an archive. `-` is standard input

@@ -15,6 +15,7 @@ use crate::Result;
 use crate::failure::{Failure, SETTINGS};
 use crate::former::Former;
 use crate::json::{json, parse, write_json};
+use crate::objects::calls::Calls;
 use crate::output::write_text;
 
 /// The way in which the console reads and writes the values of a machine `S`.
@@ -22,6 +23,8 @@ use crate::output::write_text;
 pub(crate) trait Format<S: ClusterMachine>: 'static {
     /// For a database, the query that stands for its state.
     const SCHEMA: Option<&str> = None;
+    /// For a log of objects, the calls to its collection.
+    const COLLECTION: Option<&'static dyn Calls> = None;
 
     fn query(text: &str) -> Result<S::Query> {
         parse("query", text)
@@ -102,6 +105,7 @@ pub(crate) trait Machine: Send + Sync {
     /// Returns the same machine with a former version.
     fn after(&self, former: Former) -> Arc<dyn Machine>;
     fn schema(&self) -> Option<&'static str>;
+    fn collection(&self) -> Option<&'static dyn Calls>;
     /// Returns a stored command as JSON, in the worst case as a text with its bytes.
     fn describe(&self, command: &[u8]) -> String;
     /// Shows the state in a backup, and blocks.
@@ -170,6 +174,10 @@ impl<S: ClusterMachine<Query: Sync>, F: Format<S>> Machine for Known<S, F> {
 
     fn schema(&self) -> Option<&'static str> {
         F::SCHEMA
+    }
+
+    fn collection(&self) -> Option<&'static dyn Calls> {
+        F::COLLECTION
     }
 
     fn describe(&self, command: &[u8]) -> String {
@@ -286,6 +294,14 @@ impl Machines {
             ))
         })?;
         Ok(&**machine)
+    }
+
+    pub(crate) fn kinds(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
+    pub(crate) fn collections(&self) -> impl Iterator<Item = &'static dyn Calls> {
+        self.0.values().filter_map(|machine| machine.collection())
     }
 
     /// Returns the machine for a kind that the operator can leave out if there is only one.

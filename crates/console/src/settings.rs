@@ -101,6 +101,9 @@ pub(crate) struct Settings {
     /// Memory for entries and queues of all logs, in bytes. States take theirs beside it [default: 1 GiB]
     #[arg(long, env = "QUORATE_BUDGET_BYTES", value_name = "BYTES")]
     budget_bytes: Option<u64>,
+    /// Memory that each collection may use for the objects that were used last, in bytes [default: 96 MiB]
+    #[arg(long, env = "QUORATE_OBJECT_CACHE_BYTES", value_name = "BYTES")]
+    object_cache_bytes: Option<usize>,
     /// Lets copies serve that have run old commands again with this build. The status names it
     #[arg(long, env = "QUORATE_ACCEPT_BUILD", value_name = "BUILD")]
     accept_build: Vec<String>,
@@ -133,6 +136,11 @@ impl Settings {
             .seeds
             .iter()
             .map(|(id, address)| (NodeId(*id), address));
+        let console = set(
+            console.clone(),
+            self.object_cache_bytes,
+            Console::object_cache_bytes,
+        );
         let mut config = console.apply_to(ClusterConfig::new(NodeId(self.id), dir, seeds));
         config = set(config, self.address.clone(), ClusterConfig::address);
         config = set(

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod former;
+mod objects;
 mod shell;
 
 use std::collections::BTreeMap;

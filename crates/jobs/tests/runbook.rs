@@ -513,5 +513,6 @@ fn each_duty_of_the_runbook_keeps_the_writes_that_it_promises() {
     assert_eq!(site.json("logs --host 3"), Value::Array(Vec::new()));
     delete(site, load);
 
-    assert_eq!(site.followed.len(), PAGE.matches("\n## ").count());
+    let sections = PAGE.split("\n## ").filter(|text| text.contains("$ jobq "));
+    assert_eq!(site.followed.len(), sections.count());
 }

@@ -240,8 +240,8 @@ pub enum Query {
     SetAside(Id),
     /// The ends of both queues between this log and that one.
     Link(String),
-    /// Converts some objects on trial, from this key on.
-    TryConversion(String),
+    /// Converts some objects to this version on trial, from this key on.
+    TryConversion(u16, String),
 }
 
 /// Answer to a [`Query`].

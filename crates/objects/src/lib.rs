@@ -26,10 +26,13 @@ mod setup;
 mod store;
 mod values;
 
+pub use self::client::logged::{Action, LoggedCommand};
 #[cfg(feature = "archive")]
-pub use self::client::past::{LoggedCommand, PastObject, Traffic};
+pub use self::client::past::{PastObject, SavedObject, Traffic};
 pub use self::client::{Collection, Key, SetAside, Watch};
 pub use self::context::{Context, Sender, Timer};
+#[doc(hidden)]
+pub use self::courier::findings::next_steps;
 pub use self::error::ObjectError;
 pub use self::format::{Counts, Listed};
 pub use self::machine::ObjectLog;

@@ -46,9 +46,12 @@ pub(crate) fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T,
     Ok(value)
 }
 
+pub(crate) fn cbor_in(bytes: &[u8]) -> &[u8] {
+    bytes.get(HASH_BYTES + MARKER_BYTES..).unwrap_or_default()
+}
+
 fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    let cbor = bytes.get(HASH_BYTES + MARKER_BYTES..).unwrap_or_default();
-    ciborium::from_reader(cbor).map_err(|error| match error {
+    ciborium::from_reader(cbor_in(bytes)).map_err(|error| match error {
         ciborium::de::Error::Semantic(_, cause) => cause,
         other => other.to_string(),
     })

@@ -63,7 +63,7 @@ impl Client<'_> {
         })?
     }
 
-    async fn ask_operator(&mut self) -> bool {
+    pub(super) async fn ask_operator(&mut self) -> bool {
         // A script's input is meant for something else.
         let Some(read) = self.terminal.answer else {
             self.terminal

@@ -5,6 +5,7 @@
 
 mod conversation;
 mod files;
+mod objects;
 mod past;
 
 use std::path::{Path, PathBuf};
@@ -105,6 +106,9 @@ pub(crate) async fn carry_out<A>(
 
 impl Client<'_> {
     async fn run(&mut self, command: &Command, mut words: Words) -> Result {
+        if Box::pin(self.run_for_objects(command, &words)).await? {
+            return Ok(());
+        }
         match command {
             Command::Show { log, view } if view.when.is_past() => {
                 self.look(log, &view.when, Look::State, None).await

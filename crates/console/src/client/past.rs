@@ -17,7 +17,7 @@ use crate::output::{PROGRESS_EVERY, Terminal, reports, table};
 use crate::{Console, Result, moments, store};
 
 /// Number of the commands that are listed unless the operator chooses.
-const LAST_COMMANDS: usize = 20;
+pub(super) const LAST_COMMANDS: usize = 20;
 const END_OF_SPAN: &str = "(a restore, a drop or a gap: commands above may be undone)";
 
 impl Source {
@@ -66,7 +66,7 @@ async fn machine_of<'a>(
 
 impl Client<'_> {
     /// Opens the archive that a command names: its own, the host's, or that of the settings.
-    async fn open(&mut self, source: &Source, log: Option<&str>) -> Result<Archive> {
+    pub(super) async fn open(&mut self, source: &Source, log: Option<&str>) -> Result<Archive> {
         let archive = match &source.from {
             Some(place) => store::open(place)?,
             None => self.borrow(log).await?,
@@ -98,7 +98,7 @@ impl Client<'_> {
         Ok(cluster.into_iter().fold(archive, Archive::of_cluster))
     }
 
-    fn offline(&self) -> Result<Offline> {
+    pub(super) fn offline(&self) -> Result<Offline> {
         let folder = self.temporary_folder()?;
         Ok(Offline::new(folder, |config| self.console.apply_to(config)))
     }

@@ -107,7 +107,7 @@ impl Session {
     }
 
     /// Returns the number of the entries behind a moment. Not each is a write.
-    async fn entries_behind(&self, log: &LogHealth, end: Moment) -> Option<usize> {
+    pub(super) async fn entries_behind(&self, log: &LogHealth, end: Moment) -> Option<usize> {
         let index = match end {
             Moment::Index(index) => index,
             Moment::Point(point) => point.position,

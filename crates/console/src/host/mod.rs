@@ -4,6 +4,7 @@ mod deletions;
 mod founding;
 mod looks;
 mod losses;
+mod objects;
 mod orders;
 mod restores;
 mod session;
@@ -92,9 +93,12 @@ impl Session {
             Frame::LendArchive(log) => return self.lend_archive(log.as_deref()).await,
             _ => return Err(lost()),
         };
-        let line = arguments::parse_words(&words).map_err(|error| other_release(&error))?;
+        let mut line = arguments::parse_words(&words).map_err(|error| other_release(&error))?;
         self.is_json = line.global.json;
         self.is_confirmed = line.global.yes;
+        if Box::pin(self.carry_out_for_objects(&mut line.command)).await? {
+            return Ok(());
+        }
         match line.command {
             Command::Status { log } => self.status(log.as_deref()).await,
             Command::Logs(choice) => self.logs(&choice).await,
@@ -122,6 +126,7 @@ impl Session {
                 view,
                 ..
             } => self.query(&log, &statement, view.local, true).await,
+            Command::Objects(command) => Box::pin(self.object_command(&command)).await,
             Command::Backup(backup) => self.backup(&backup).await,
             Command::Restore(restore) => self.restore(&restore).await,
             Command::Run(_)

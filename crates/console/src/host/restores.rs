@@ -25,7 +25,11 @@ impl Session {
     }
 
     /// Returns the archive that a command names. The console lends any but the host's own.
-    async fn archive(&self, source: &Source, means_own_cluster: bool) -> Result<Archive> {
+    pub(super) async fn archive(
+        &self,
+        source: &Source,
+        means_own_cluster: bool,
+    ) -> Result<Archive> {
         let archive = match source.from {
             Some(_) => store::borrow(&self.link.peer),
             None if means_own_cluster => self.cluster().archive().await?,

@@ -14,7 +14,7 @@ use crate::{Result, socket, store};
 /// Size of the largest log that `show` prints. The console needs that much memory, and more.
 const SHOWN_BYTES_MAX: u64 = 1 << 30;
 
-const fn level(is_local: bool) -> ReadLevel {
+pub(super) const fn level(is_local: bool) -> ReadLevel {
     if is_local {
         ReadLevel::Local
     } else {

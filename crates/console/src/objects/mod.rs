@@ -1,10 +1,16 @@
 //! Collections of objects.
 
+pub(crate) mod advice;
+pub(crate) mod arguments;
+pub(crate) mod calls;
+pub(crate) mod target;
+
 use std::fmt;
 
 use quorate::LogSpec;
-use quorate_objects::{DueEffect, Effect, Object};
+use quorate_objects::{DueEffect, Effect, Object, ObjectLog};
 
+use self::calls::Of;
 use crate::Console;
 
 impl Console {
@@ -29,6 +35,14 @@ impl Console {
     ) -> Self {
         self.objects = self.objects.collection_with::<O>(spec);
         self.api.add(quorate_http::Api::objects::<O>);
+        self.machines.add::<ObjectLog<O>, Of<O>>(O::NAME);
+        self
+    }
+
+    /// Sets the memory of each collection, as [`quorate_objects::Objects::cache_bytes`] does. The
+    /// setting `object-cache-bytes` overrides it.
+    pub fn object_cache_bytes(mut self, bytes: usize) -> Self {
+        self.objects = self.objects.cache_bytes(bytes);
         self
     }
 

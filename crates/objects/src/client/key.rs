@@ -4,7 +4,7 @@ use std::any::type_name;
 use std::fmt;
 
 use bytes::Bytes;
-use quorate::{Applied, ClientError, ClusterError, Position, ReadOptions, RequestError};
+use quorate::{Applied, ClientError, ClusterError, Position, ReadLevel, ReadOptions, RequestError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -135,7 +135,19 @@ impl<'a, O: Object> Key<'a, O> {
     /// # Errors
     /// [`ObjectError`].
     pub async fn state(self) -> Result<Applied<Option<O>>, ObjectError> {
-        let Applied { position, reply } = self.collection.logs.export(self.key).await?;
+        self.read_state(ReadLevel::Linearizable).await
+    }
+
+    /// Does the same at another level, as [`Self::read`] does.
+    ///
+    /// # Errors
+    /// [`ObjectError`].
+    pub async fn read_state(
+        self,
+        options: impl Into<ReadOptions>,
+    ) -> Result<Applied<Option<O>>, ObjectError> {
+        let exported = self.collection.logs.export(self.key, options.into());
+        let Applied { position, reply } = exported.await?;
         let reply = reply.as_ref().map(decode_export).transpose()?;
         Ok(Applied { position, reply })
     }
@@ -235,12 +247,17 @@ impl Logs {
     }
 
     /// Returns an object without its timers.
-    pub(super) async fn export(&self, key: &str) -> Result<Applied<Option<Export>>, ObjectError> {
+    pub(super) async fn export(
+        &self,
+        key: &str,
+        options: ReadOptions,
+    ) -> Result<Applied<Option<Export>>, ObjectError> {
         let query = Query::Export {
             key: key.to_owned(),
             with_timers: false,
         };
-        let answer = self.ask(self.kind.place_of(key)?, query).await?;
+        let place = self.kind.place_of(key)?;
+        let answer = self.read(place, Some(options), query).await?;
         let position = answer.position;
         let reply = unpack!(answer, Answer::Export(export) => export);
         Ok(Applied { position, reply })

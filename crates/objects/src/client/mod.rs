@@ -1,6 +1,7 @@
 //! Calls to a collection, from a host or from another process.
 
 mod key;
+pub(crate) mod logged;
 pub(crate) mod logs;
 mod orders;
 #[cfg(feature = "archive")]

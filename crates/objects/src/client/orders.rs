@@ -1,7 +1,14 @@
 //! Orders of an operator for a whole collection.
 
-use super::Collection;
+use std::ops::Range;
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
 use super::logs::{Logs, Pending, unpack};
+use super::{Collection, Key};
+use crate::courier::steps::SKIPPED;
 use crate::format::{Answer, Aside, Entry, Query, Reply};
 use crate::names::{Id, collection_of};
 use crate::{Object, ObjectError, values};
@@ -21,8 +28,39 @@ pub struct SetAside<C> {
     pub sender_key: String,
     /// The command, or the reason for which this program cannot read it.
     pub command: Result<C, String>,
+    /// The command as CBOR, which can be read without its type.
+    pub cbor: Vec<u8>,
     /// The reason for which it was set aside.
     pub reason: String,
+    /// `true` if it has stopped its log. A repeat does so again, unless a release has mended that.
+    pub was_skipped: bool,
+}
+
+fn read_aside<C: Serialize + DeserializeOwned>((id, row): &(Id, Bytes)) -> Option<SetAside<C>> {
+    let aside: Aside<'_> = postcard::from_bytes(row).ok()?;
+    Some(SetAside {
+        key: aside.message.key.to_owned(),
+        id: *id,
+        sender_collection: collection_of(aside.log).to_owned(),
+        sender_key: aside.message.from.to_owned(),
+        command: values::decode(aside.message.command),
+        cbor: values::cbor_in(aside.message.command).to_vec(),
+        reason: aside.reason.to_owned(),
+        was_skipped: aside.reason == SKIPPED,
+    })
+}
+
+impl<O: Object> Key<'_, O> {
+    /// Returns up to `limit` of the messages to this object that are set aside.
+    ///
+    /// # Errors
+    /// [`ObjectError`] if its log does not answer.
+    pub async fn set_aside(self, limit: usize) -> Result<Vec<SetAside<O::Command>>, ObjectError> {
+        let logs = &self.collection.logs;
+        let place = logs.kind.place_of(self.key)?;
+        let rows = logs.set_aside(place..place + 1, Some(self.key), limit);
+        Ok(rows.await?.iter().filter_map(read_aside).collect())
+    }
 }
 
 impl<O: Object> Collection<O> {
@@ -30,14 +68,22 @@ impl<O: Object> Collection<O> {
     /// final.** Each object is converted when it is next used, or else in the background. Once the
     /// health says so, a later release can drop [`Object::FORMER`].
     ///
-    /// It first converts all objects on trial. Returns `false` if the switch waits for a host that
-    /// is silent or has an older program.
+    /// It first makes a [trial](Self::try_conversion). Returns `false` if the switch waits for a
+    /// host that is silent or has an older program.
     ///
     /// # Errors
-    /// [`ObjectError::Version`] if an object cannot be converted, and [`ObjectError::Invalid`]
-    /// outside a host. Nothing is switched then.
+    /// As that trial, or [`ObjectError::Invalid`] outside a host. Nothing is switched then.
     pub async fn switch_version(&self) -> Result<bool, ObjectError> {
         self.logs.switch_version().await
+    }
+
+    /// Converts all objects of the former version on trial, and changes nothing.
+    ///
+    /// # Errors
+    /// [`ObjectError::Version`] with the first key that cannot be converted, or if a host that
+    /// answers for a log does not have [`Object::VERSION`] yet.
+    pub async fn try_conversion(&self) -> Result<(), ObjectError> {
+        self.logs.try_conversion().await
     }
 
     /// Erases deleted objects from the files of all hosts, as [`quorate::Cluster::erase`] does. Each
@@ -58,19 +104,8 @@ impl<O: Object> Collection<O> {
     /// # Errors
     /// As [`Self::keys`].
     pub async fn set_aside(&self, limit: usize) -> Result<Vec<SetAside<O::Command>>, ObjectError> {
-        let rows = self.logs.set_aside(limit).await?;
-        let read = |(id, row): &(Id, bytes::Bytes)| {
-            let aside: Aside<'_> = postcard::from_bytes(row).ok()?;
-            Some(SetAside {
-                key: aside.message.key.to_owned(),
-                id: *id,
-                sender_collection: collection_of(aside.log).to_owned(),
-                sender_key: aside.message.from.to_owned(),
-                command: values::decode(aside.message.command),
-                reason: aside.reason.to_owned(),
-            })
-        };
-        Ok(rows.iter().filter_map(read).collect())
+        let rows = self.logs.set_aside(0..O::LOGS, None, limit).await?;
+        Ok(rows.iter().filter_map(read_aside).collect())
     }
 
     /// Applies a message that is [set aside](Self::set_aside) for this key. Returns `false` if there
@@ -111,16 +146,25 @@ impl Logs {
         Ok(unpack!(applied.await?, Reply::Done(is_done) => is_done))
     }
 
-    fn set_aside(&self, limit: usize) -> Pending<'_, Vec<(Id, bytes::Bytes)>> {
+    fn set_aside<'a>(
+        &'a self,
+        places: Range<u16>,
+        key: Option<&'a str>,
+        limit: usize,
+    ) -> Pending<'a, Vec<(Id, Bytes)>> {
+        let is_wanted = move |(_, row): &(Id, Bytes)| {
+            let aside = postcard::from_bytes::<Aside<'_>>(row);
+            aside.is_ok_and(|aside| key.is_none_or(|key| key == aside.message.key))
+        };
         Box::pin(async move {
             let mut all = Vec::new();
-            for place in 0..self.kind.logs {
+            for place in places {
                 let mut after = Some(Id::default());
                 while let Some(last) = after.filter(|_| all.len() < limit) {
                     let answer = self.ask(place, Query::SetAside(last)).await?;
                     let rows = unpack!(answer, Answer::SetAside(rows) => rows);
                     after = rows.last().map(|(id, _)| *id);
-                    all.extend(rows);
+                    all.extend(rows.into_iter().filter(is_wanted));
                 }
             }
             all.truncate(limit);
@@ -133,25 +177,26 @@ impl Logs {
             let host = self.host()?;
             if host.catalog().version_of(self.kind.name).max(1) < self.kind.versions.latest.version
             {
-                for place in 0..self.kind.logs {
-                    self.try_conversion(place).await?;
-                }
+                self.try_conversion().await?;
             }
             Ok((self.kind.switch)(host.clone()).await?)
         })
     }
 
-    async fn try_conversion(&self, place: u16) -> Result<(), ObjectError> {
-        let mut from = Some(String::new());
-        while let Some(start) = from {
-            let tried = self.ask(place, Query::TryConversion(start)).await;
-            let tried = tried.map_err(|error| match error {
-                ObjectError::Invalid(why) => {
-                    ObjectError::Version(format!("nothing is switched, because of {why}"))
-                }
-                other => other,
-            })?;
-            from = unpack!(tried, Answer::Tried(next) => next);
+    async fn try_conversion(&self) -> Result<(), ObjectError> {
+        let version = self.kind.versions.latest.version;
+        for place in 0..self.kind.logs {
+            let mut from = Some(String::new());
+            while let Some(start) = from {
+                let tried = self.ask(place, Query::TryConversion(version, start)).await;
+                let tried = tried.map_err(|error| match error {
+                    ObjectError::Invalid(why) => ObjectError::Version(format!(
+                        "the trial of version {version} has failed, because of {why}"
+                    )),
+                    other => other,
+                })?;
+                from = unpack!(tried, Answer::Tried(next) => next);
+            }
         }
         Ok(())
     }

@@ -5,14 +5,15 @@ use std::fmt;
 
 use bytes::Bytes;
 use quorate::archive::{Archive, LogReport, Moment, Offline};
-use quorate::{ClusterMachine, FeedEntry, Position, Timestamp, encode_command};
+use quorate::{ClusterMachine, FeedEntry, ReadLevel, encode_command};
+use serde::{Deserialize, Serialize};
 
 use super::Collection;
 use super::key::decode_export;
-use super::logs::{Kind, Logs};
-use crate::format::{Answer, Entry, Export, Message, Query, Replacement};
-use crate::names::collection_of;
-use crate::{Object, ObjectError, ObjectLog, values};
+use super::logged::{LoggedCommand, key_in};
+use super::logs::Logs;
+use crate::format::{Answer, Entry, Export, Query, Replacement};
+use crate::{Object, ObjectError, ObjectLog};
 
 /// Size of one part of an upload. It has to fit into one request.
 const PART_BYTES: usize = 512 << 10;
@@ -25,8 +26,8 @@ pub struct PastObject<O> {
     pub state: Option<O>,
     /// The last entry of its log at that moment.
     pub report: LogReport,
-    key: String,
-    export: Replacement,
+    #[doc(hidden)]
+    pub saved: SavedObject,
 }
 
 /// Numbers of the messages that an object has exchanged with others.
@@ -41,20 +42,42 @@ pub struct Traffic {
     pub is_incomplete: bool,
 }
 
-/// A command for one object in its log. One that has failed or was a repeat is among these, too.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct LoggedCommand<C> {
-    /// Its log index.
-    pub position: Position,
-    /// Its log time.
-    pub time: Option<Timestamp>,
-    /// The collection and the key of the object that has sent it. `None` for a call.
-    pub sender: Option<(String, String)>,
-    /// The idempotency key of a call.
-    pub idempotency_key: Option<String>,
-    /// The command, or the reason for which this program cannot read it. `None` for a delete.
-    pub command: Option<Result<C, String>>,
+/// The stored form of a [`PastObject`], for another process of the same program.
+#[doc(hidden)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SavedObject {
+    pub key: String,
+    export: Replacement,
+}
+
+impl SavedObject {
+    pub const fn exists(&self) -> bool {
+        self.export.is_some()
+    }
+
+    /// As [`PastObject::traffic_since`].
+    pub async fn traffic_since<O>(
+        &self,
+        collection: &Collection<O>,
+    ) -> Result<Traffic, ObjectError> {
+        let then = self.export.as_ref().map(|export| export.header);
+        let options = ReadLevel::Linearizable.into();
+        let present = collection.logs.export(&self.key, options).await?;
+        let now = present.reply.map(|export| export.header);
+        let same = then.filter(|then| now.is_some_and(|now| now.born == then.born));
+        let (now, before) = (now.unwrap_or_default(), same.unwrap_or_default());
+        Ok(Traffic {
+            sent: now.sent.saturating_sub(before.sent),
+            received: now.received.saturating_sub(before.received),
+            is_incomplete: then.is_some() && same.is_none(),
+        })
+    }
+
+    /// As [`PastObject::restore`].
+    pub async fn restore<O>(&self, collection: &Collection<O>) -> Result<(), ObjectError> {
+        let content = self.export.clone();
+        collection.logs.replace(&self.key, content).await
+    }
 }
 
 impl<O: Object> PastObject<O> {
@@ -69,7 +92,7 @@ impl<O: Object> PastObject<O> {
         moment: Moment,
         offline: &Offline,
     ) -> Result<Self, ObjectError> {
-        let name = log_of::<O>(key)?;
+        let name = ObjectLog::<O>::name_for(key)?;
         let log = archive
             .state::<ObjectLog<O>>(&name, moment, offline)
             .await?;
@@ -84,8 +107,7 @@ impl<O: Object> PastObject<O> {
         Ok(Self {
             state: export.as_ref().map(decode_export).transpose()?,
             report: log.report().clone(),
-            key,
-            export,
+            saved: SavedObject { key, export },
         })
     }
 
@@ -97,18 +119,7 @@ impl<O: Object> PastObject<O> {
         &'a self,
         collection: &'a Collection<O>,
     ) -> impl Future<Output = Result<Traffic, ObjectError>> + Send + use<'a, O> {
-        let then = self.export.as_ref().map(|export| export.header);
-        let present = collection.logs.export(&self.key);
-        async move {
-            let now = present.await?.reply.map(|export| export.header);
-            let same = then.filter(|then| now.is_some_and(|now| now.born == then.born));
-            let (now, before) = (now.unwrap_or_default(), same.unwrap_or_default());
-            Ok(Traffic {
-                sent: now.sent.saturating_sub(before.sent),
-                received: now.received.saturating_sub(before.received),
-                is_incomplete: then.is_some() && same.is_none(),
-            })
-        }
+        self.saved.traffic_since(collection)
     }
 
     /// Gives the object that state again, and the timers that it had set for itself, while all others
@@ -121,7 +132,7 @@ impl<O: Object> PastObject<O> {
         &'a self,
         collection: &'a Collection<O>,
     ) -> impl Future<Output = Result<(), ObjectError>> + Send + use<'a, O> {
-        collection.logs.replace(&self.key, self.export.clone())
+        self.saved.restore(collection)
     }
 
     /// Returns the last `count` commands for a key between two moments, both included. It reads the
@@ -136,21 +147,23 @@ impl<O: Object> PastObject<O> {
         to: Moment,
         count: usize,
     ) -> Result<Vec<LoggedCommand<O::Command>>, ObjectError> {
-        let found = search(archive, &log_of::<O>(key)?, key, from, to, count).await?;
-        let decode = |logged: LoggedCommand<Bytes>| LoggedCommand {
-            command: (logged.command).map(|bytes| bytes.and_then(|bytes| values::decode(&bytes))),
-            position: logged.position,
-            time: logged.time,
-            sender: logged.sender,
-            idempotency_key: logged.idempotency_key,
+        let found = search(
+            archive,
+            &ObjectLog::<O>::name_for(key)?,
+            key,
+            from,
+            to,
+            count,
+        )
+        .await?;
+        let read = |entry: &FeedEntry<Bytes>| {
+            let mut logged = LoggedCommand::read(O::NAME, &entry.command)?;
+            logged.position = entry.position;
+            logged.time = entry.time;
+            Some(logged)
         };
-        Ok(found.into_iter().map(decode).collect())
+        Ok(found.iter().filter_map(read).collect())
     }
-}
-
-fn log_of<O: Object>(key: &str) -> Result<String, ObjectError> {
-    let kind = Kind::of::<O>();
-    Ok(kind.log_name(kind.place_of(key)?))
 }
 
 async fn search(
@@ -160,17 +173,19 @@ async fn search(
     from: Moment,
     mut to: Moment,
     count: usize,
-) -> Result<Vec<LoggedCommand<Bytes>>, ObjectError> {
+) -> Result<Vec<FeedEntry<Bytes>>, ObjectError> {
     // By the entry of a message, so that its further attempts are left out.
     let mut found = BTreeMap::new();
     let mut at_once = 200;
     loop {
         let entries = archive.last_commands(log, from, to, at_once).await?;
         for entry in entries.iter().rev() {
-            if let Some(logged) = logged_for(key, log, entry) {
-                let call = logged.sender.is_none().then_some(entry.position);
-                let message = call.is_none().then(|| entry.command.clone());
-                found.insert((call, message), logged);
+            let decoded = Entry::decode(&entry.command);
+            if let Some(decoded) = decoded.filter(|decoded| key_in(decoded) == Some(key)) {
+                let is_message = matches!(decoded, Entry::Deliver(..) | Entry::Fire(..));
+                let call = (!is_message).then_some(entry.position);
+                let message = is_message.then(|| entry.command.clone());
+                found.insert((call, message), entry.clone());
             }
         }
         match entries.first() {
@@ -188,34 +203,6 @@ async fn search(
     let mut found: Vec<_> = found.into_values().collect();
     found.sort_by_key(|logged| logged.position);
     Ok(found.split_off(found.len().saturating_sub(count)))
-}
-
-fn logged_for(key: &str, log: &str, entry: &FeedEntry<Bytes>) -> Option<LoggedCommand<Bytes>> {
-    let sent = |log, message: Message<'_>| {
-        let sender = (collection_of(log).to_owned(), message.from.to_owned());
-        (Some(sender), Some(Bytes::copy_from_slice(message.command)))
-    };
-    let mut idempotency_key = None;
-    let (sender, command) = match Entry::decode(&entry.command)? {
-        Entry::Call(call) if call.key == key => {
-            idempotency_key = call.once.map(|(key, _)| key.to_owned());
-            (None, call.command.map(Bytes::copy_from_slice))
-        }
-        Entry::Deliver(delivery, None) if delivery.message.key == key => {
-            sent(delivery.log, delivery.message)
-        }
-        Entry::Fire(timer, None) if timer.to.is_none() && timer.message.key == key => {
-            sent(log, timer.message)
-        }
-        _ => return None,
-    };
-    Some(LoggedCommand {
-        position: entry.position,
-        time: entry.time,
-        sender,
-        idempotency_key,
-        command: command.map(Ok),
-    })
 }
 
 impl Logs {
@@ -249,7 +236,7 @@ impl Logs {
 impl<O> fmt::Debug for PastObject<O> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("PastObject")
-            .field("key", &self.key)
+            .field("key", &self.saved.key)
             .field("report", &self.report)
             .finish_non_exhaustive()
     }

@@ -6,6 +6,19 @@ use super::Courier;
 use super::delivery::{STUCK_AFTER, WAITS_FOR_TIME};
 use crate::format::{Counts, Work};
 
+/// The next steps for which a console has a command.
+pub mod next_steps {
+    /// For messages that a restore has lost or taken back.
+    pub const LOSSES: &str = "correct the objects concerned, or restore all collections to one \
+                              moment. Then acknowledge the losses of this collection";
+    /// For messages that are set aside.
+    pub const SET_ASIDE: &str =
+        "list the messages that this collection has set aside, and repeat or discard each";
+    /// For objects that keep the former version.
+    pub const UNCONVERTED: &str =
+        "keep `FORMER`, and restore or delete each. A trial of the conversion names the next one";
+}
+
 fn problem(what: String, next_step: &str) -> ProgramFinding {
     ProgramFinding {
         what,
@@ -32,15 +45,14 @@ impl Courier {
                     "a restore of single logs has broken its messages: {lost} to it are lost, and \
                      {unsent} have arrived that their senders no longer know"
                 ),
-                "correct the objects concerned, or restore all collections to one moment. Then \
-                 acknowledge the losses of this collection",
+                next_steps::LOSSES,
             ));
         }
         all.extend(self.stuck_queue());
         if set_aside > 0 {
             all.push(problem(
                 format!("it has set {set_aside} message(s) aside, which objects could not apply"),
-                "list the messages that this collection has set aside, and repeat or discard each",
+                next_steps::SET_ASIDE,
             ));
         }
         if failing_effects > 0 {
@@ -54,7 +66,7 @@ impl Courier {
         if unconverted > 0 && !work.has_objects_to_convert {
             all.push(problem(
                 format!("{unconverted} of its objects cannot be converted to version {version}"),
-                "keep `FORMER`. Calls to those objects fail with the reason: restore or delete each",
+                next_steps::UNCONVERTED,
             ));
         }
         all.extend(self.is_former_unneeded.then(|| {

@@ -5,8 +5,8 @@
 
 mod audit;
 mod delivery;
-mod findings;
-mod steps;
+pub(crate) mod findings;
+pub(crate) mod steps;
 
 use std::collections::BTreeMap;
 use std::panic::resume_unwind;

@@ -18,7 +18,7 @@ use crate::{DueEffect, ObjectError};
 /// Longest pause after an attempt that has failed.
 pub(super) const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Reason for which a message is set aside after a `skip`.
-pub(super) const SKIPPED: &str = "it has stopped its log, and was skipped";
+pub(crate) const SKIPPED: &str = "it has stopped its log, and was skipped";
 /// Pause before a removal, so that one entry serves for many messages.
 const REMOVE_AFTER: Duration = Duration::from_millis(20);
 /// Time after which a handler counts as failed.

@@ -14,15 +14,30 @@ use quorate::{
 
 use super::Machine;
 use super::files::{Place, Snapshot};
-use crate::Object;
+use crate::client::logs::Kind;
 use crate::code::Versions;
 use crate::format::{Answer, Call, Entry, Query, Reply};
+use crate::{Object, ObjectError};
 
 /// State machine of one log of the collection of `O`, for the calls of a
 /// [`Cluster`](quorate::Cluster) that name a type. [`Objects`](crate::Objects) adds it to a host.
 pub struct ObjectLog<O>(Machine, PhantomData<fn() -> O>);
 
 impl<O: Object> ObjectLog<O> {
+    /// Returns the names of all logs of the collection. It needs no cluster.
+    pub fn names() -> Vec<String> {
+        Kind::of::<O>().log_names().collect()
+    }
+
+    /// Returns the name of the log that holds a key.
+    ///
+    /// # Errors
+    /// [`ObjectError::Invalid`] if it is no key.
+    pub fn name_for(key: &str) -> Result<String, ObjectError> {
+        let kind = Kind::of::<O>();
+        Ok(kind.log_name(kind.place_of(key)?))
+    }
+
     fn place<'a>(log: &'a LogContext, folder: &'a Path) -> io::Result<Place<'a>> {
         Place::new(log, folder, O::NAME, O::LOGS, Versions::of::<O>())
     }

@@ -73,7 +73,9 @@ impl Machine {
                     received: self.summary.received.get(&log).copied().unwrap_or_default(),
                 })
             }
-            Query::TryConversion(from) => Answer::Tried(self.try_conversion(&from)?),
+            Query::TryConversion(version, from) => {
+                Answer::Tried(self.try_conversion(version, &from)?)
+            }
         })
     }
 
@@ -134,7 +136,12 @@ impl Machine {
         Ok(found)
     }
 
-    fn try_conversion(&self, from: &str) -> Result<Option<String>, Fault> {
+    fn try_conversion(&self, version: u16, from: &str) -> Result<Option<String>, Fault> {
+        if self.versions.latest.version < version {
+            // It would find nothing to convert, and so pass any state.
+            let why = "a host that lacks it: update all hosts first".to_owned();
+            return Err(Failure::Invalid(why).into());
+        }
         let (converted, next) = self.convert_from(from)?;
         for (key, _, outcome) in converted {
             if let Err(fault) = outcome {

@@ -115,8 +115,10 @@ fn an_object_that_cannot_be_converted_fails_alone() -> io::Result<()> {
     let mut log = Log::new();
     log.call("a", &write("odd"));
     log.call("b", &write("even"));
+    let trial = log.machine.answer(Query::TryConversion(2, String::new()));
+    assert!(matches!(trial, Answer::Failed(Failure::Invalid(why)) if why.contains("update")));
     let mut log = log.copy::<Book<true>>()?;
-    let trial = log.machine.answer(Query::TryConversion(String::new()));
+    let trial = log.machine.answer(Query::TryConversion(2, String::new()));
     assert!(matches!(trial, Answer::Failed(Failure::Invalid(why)) if why.contains("\"a\"")));
     log.machine.switch(log.at, 2);
     log.apply(&Entry::Convert);
