@@ -42,6 +42,7 @@ const TOOLS: Names = &[
     "quorate-load",
     "quorate-netsim",
     "quorate-replica",
+    "quorate-restate-bench",
     "quorate-runtime-sim",
     "quorate-s3-test",
     "quorate-shard-sim",
@@ -109,6 +110,7 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         ),
         // They use only what any other program has.
         "quorate-sqlite" | "quorate-objects" => (&["quorate"], &[]),
+        "quorate-restate-bench" => (&["quorate", "quorate-http", "quorate-objects"], &[]),
         "quorate-http" => (&["quorate", "quorate-objects"], &[]),
         "quorate-console" => (&["quorate", "quorate-http", "quorate-objects"], &["quorate-sqlite"]),
         "quorate-stored-data" => (&["quorate", "quorate-console", "quorate-sqlite"], &[]),
