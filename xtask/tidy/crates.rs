@@ -119,7 +119,7 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         }
         "quorate-fixtures" => (&[], NODE_ON_RAFT),
         // Its operator reads the hidden next steps, and its tests also start single nodes.
-        "quorate-runtime-sim" => (SIMULATED_RUNTIME, NODE_ON_RAFT),
+        "quorate-runtime-sim" => (SIMULATED_RUNTIME, &["quorate-objects", "quorate-raft"]),
         "quorate-kv" | "quorate-benches" => return None,
         // Core, handoff, and every crate without a rule.
         _ => (&[], &[]),

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
-use quorate::simulation::internals::expect_panic;
+use quorate::simulation::expect_panic;
 use quorate::{ApplyContext, Queryable, Timestamp, TypedStateMachine};
 use quorate_node::runtime::simulated::{abort, hang};
 use serde::{Deserialize, Serialize, Serializer};

@@ -9,7 +9,6 @@ use quorate_transport::Firewall;
 
 use super::Simulation;
 pub use super::phases::phase_of;
-use super::seeds::EXPECTED_PANIC;
 pub use super::seeds::run_seed;
 use crate::Health;
 
@@ -24,11 +23,6 @@ pub const PHASES: [&str; 8] = [
     "preparation of a seal",
     "seal",
 ];
-
-/// Lets this run go on after each panic whose message contains `text`.
-pub fn expect_panic(text: &'static str) {
-    EXPECTED_PANIC.set(Some(text));
-}
 
 impl Simulation {
     /// Loses all packets in one direction, until [`Self::pass_packets`]. None is sent again, so a

@@ -54,7 +54,7 @@ use turmoil::Sim;
 use self::machine::Machine;
 use self::program::Program;
 pub use self::program::{Outcome, SimulatedHost};
-pub use self::seeds::simulate;
+pub use self::seeds::{expect_panic, simulate};
 use crate::{Catalog, ClientConfig, Cluster, ClusterClient, Health, HostState};
 
 /// Longest wait for a condition, in virtual time. A cluster replaces a dead host within it.

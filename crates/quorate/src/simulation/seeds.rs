@@ -15,7 +15,7 @@ const SEED: &str = "QUORATE_SEED";
 
 thread_local! {
     /// Part of the message of the panics that do not fail the run on this thread.
-    pub(super) static EXPECTED_PANIC: Cell<Option<&'static str>> = const { Cell::new(None) };
+    static EXPECTED_PANIC: Cell<Option<&'static str>> = const { Cell::new(None) };
 }
 
 /// Runs `test` once for each seed, or only for that in the variable `QUORATE_SEED`. Call it from a
@@ -33,6 +33,12 @@ pub fn simulate(seeds: impl IntoIterator<Item = u64>, mut test: impl FnMut(&mut 
             panic!("\n{events}FAILED {summary}\n{}", how_to_repeat(seed));
         }
     }
+}
+
+/// Lets the present run go on after each panic whose message contains `text`, such as one that only
+/// fails the command of an object. A later call replaces the text.
+pub fn expect_panic(text: &'static str) {
+    EXPECTED_PANIC.set(Some(text));
 }
 
 fn how_to_repeat(seed: u64) -> String {

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::archive::{Archive, Offline};
-use quorate::simulation::internals::expect_panic;
-use quorate::simulation::{Outcome, SimulatedHost, Simulation, simulate};
+use quorate::simulation::{Outcome, SimulatedHost, Simulation, expect_panic, simulate};
 use quorate::{
     ApplyContext, Cluster, ClusterConfig, LogSpec, NodeId, Position, Queryable, TypedStateMachine,
 };

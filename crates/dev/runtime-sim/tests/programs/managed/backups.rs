@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use quorate::simulation::internals::expect_panic;
+use quorate::simulation::expect_panic;
 use quorate::{ClientError, ClusterClient, ClusterError};
 use quorate_core::{Position, Timestamp};
 

@@ -2,7 +2,7 @@
 
 use std::any::type_name;
 
-use quorate::simulation::internals::expect_panic;
+use quorate::simulation::expect_panic;
 use quorate_fixtures::accounts::{self, Release, first};
 
 use super::*;

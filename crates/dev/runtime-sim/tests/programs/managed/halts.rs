@@ -1,7 +1,7 @@
 //! A command that panics, on all copies of one log or on one host.
 
 use quorate::ClientError;
-use quorate::simulation::internals::expect_panic;
+use quorate::simulation::expect_panic;
 
 use super::*;
 
