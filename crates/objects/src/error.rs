@@ -54,7 +54,8 @@ pub enum ObjectError {
     #[error("the cluster has no collection {0:?}: add it to the `Objects` of all hosts")]
     NoCollection(&'static str),
     /// The log of the object has not answered, or the cluster has refused an order.
-    #[error(transparent)]
+    // Not transparent, because a simulation looks for this source to tell an outage from a bug.
+    #[error("{0}")]
     Cluster(#[from] ClusterError),
     /// The archive cannot give the past of an object.
     #[cfg(feature = "archive")]

@@ -55,7 +55,32 @@ pub(crate) struct Call<'a> {
     pub(crate) command: Option<&'a [u8]>,
     /// An idempotency key, and the fingerprint of the command.
     #[serde(borrow)]
-    pub(crate) once: Option<(&'a str, u64)>,
+    pub(crate) once: Option<(&'a str, Fingerprint)>,
+}
+
+/// Hashes that tell a command from others. The default is that of a delete.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Fingerprint {
+    /// Version of the caller's type.
+    version: u16,
+    exact: u32,
+    /// It outlasts a new version, but does not see the order of values without names.
+    lasting: u32,
+}
+
+impl Fingerprint {
+    pub(crate) fn of<T: Serialize>(version: u16, command: &T, encoded: &[u8]) -> Self {
+        Self {
+            version,
+            exact: hash_of(command) as u32,
+            lasting: values::fingerprint(encoded) as u32,
+        }
+    }
+
+    pub(crate) const fn is_repeat_of(self, first: Self) -> bool {
+        self.lasting == first.lasting
+            && (self.version != first.version || self.exact == first.exact)
+    }
 }
 
 /// A message for this log. Each attempt has the same bytes, so that a ban after `skip` finds it.

@@ -61,6 +61,10 @@ fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
 /// ones. Names do not count, so that `#[serde(alias)]` can rename a field.
 #[cold]
 fn keeps_all<T: Serialize>(value: &T, sent: &Value) -> bool {
+    if sent.is_text() {
+        // A variant without fields is only its name.
+        return true;
+    }
     let leaves = |value: &Value| {
         let mut leaves = Vec::new();
         visit_leaves(value, 0, &mut |_, leaf| leaves.push(leaf));
@@ -151,12 +155,15 @@ mod tests {
     enum Former {
         Pay { cents: u32, note: Option<String> },
         Close,
+        Remind,
     }
 
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     enum Later {
         Freeze,
         Close,
+        #[serde(alias = "Remind")]
+        Notify,
         Pay {
             #[serde(default)]
             fee: u8,
@@ -182,6 +189,7 @@ mod tests {
     fn a_value_crosses_by_its_names_unless_it_would_lose_something() {
         assert_eq!(cross(&pay(None)), Ok(Later::Pay { fee: 0, amount: 5 }));
         assert_eq!(cross(&Later::Close), Ok(Former::Close));
+        assert_eq!(cross(&Former::Remind), Ok(Later::Notify));
         let lost = cross::<_, Later>(&pay(Some("rent")));
         assert_eq!(lost, Err("it would lose a field".to_owned()));
         let unknown = cross::<_, Former>(&Later::Freeze);

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use super::logs::{Logs, Pending, unpack};
 use super::{Collection, Watch};
 use crate::code::{self, Versions};
-use crate::format::{Answer, Call, Entry, Export, Query, Reply};
+use crate::format::{Answer, Call, Entry, Export, Fingerprint, Query, Reply};
 use crate::{Object, ObjectError, values};
 
 /// Length of the longest idempotency key, in bytes.
@@ -56,9 +56,10 @@ impl<'a, O: Object> Key<'a, O> {
         idempotency_key: Option<&str>,
         command: &O::Command,
     ) -> Result<Applied<O::Reply>, ObjectError> {
-        let command = values::encode(command).map_err(ObjectError::Encoding)?;
+        let encoded = values::encode(command).map_err(ObjectError::Encoding)?;
+        let once = idempotency_key.map(|key| (key, Fingerprint::of(O::VERSION, command, &encoded)));
         let logs = &self.collection.logs;
-        let called = logs.call(self.key, Some(&command), idempotency_key)?.await;
+        let called = logs.call(self.key, Some(&encoded), once)?.await;
         let Applied { position, reply } = called.map_err(naming::<O::Command>)?;
         let reply = match reply {
             Reply::Value(value) => decode(&value),
@@ -205,10 +206,9 @@ impl Logs {
         &self,
         key: &str,
         command: Option<&[u8]>,
-        idempotency_key: Option<&str>,
+        once: Option<(&str, Fingerprint)>,
     ) -> Result<Pending<'_, Applied<Reply>>, ObjectError> {
-        if idempotency_key.is_some_and(|key| !(1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()))
-        {
+        if once.is_some_and(|(key, _)| !(1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len())) {
             return Err(ObjectError::Invalid(format!(
                 "an idempotency key needs 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes"
             )));
@@ -217,7 +217,7 @@ impl Logs {
             key,
             version: self.kind.versions.latest.version,
             command,
-            once: idempotency_key.map(|key| (key, command.map_or(u64::MAX, values::fingerprint))),
+            once,
         };
         Ok(self.propose(self.kind.place_of(key)?, Entry::Call(call).encode()))
     }
@@ -227,7 +227,8 @@ impl Logs {
         key: &str,
         idempotency_key: Option<&str>,
     ) -> Result<Applied<bool>, ObjectError> {
-        let applied = self.call(key, None, idempotency_key)?.await?;
+        let once = idempotency_key.map(|key| (key, Fingerprint::default()));
+        let applied = self.call(key, None, once)?.await?;
         let position = applied.position;
         let reply = unpack!(applied, Reply::Done(has_existed) => has_existed);
         Ok(Applied { position, reply })

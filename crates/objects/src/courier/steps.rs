@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use quorate::{Applied, Position};
+use quorate::{Applied, HostState, Position};
 use tokio::time::{sleep, timeout};
 
 use super::{Ended, Shared};
@@ -25,6 +25,7 @@ const REMOVE_AFTER: Duration = Duration::from_millis(20);
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time between two looks at the other logs of a collection that is being converted.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
+const ERASE_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
 /// Work that is not urgent. A log does one at a time.
 #[derive(Clone, Copy)]
@@ -157,16 +158,29 @@ impl Shared {
 
     pub(super) async fn do_chore(self: Arc<Self>, chore: Chore) -> Ended {
         let entry = match chore {
-            Chore::Expire => Ok(Entry::Expire),
-            Chore::Convert => Ok(Entry::Convert),
-            Chore::Renew(version) => {
-                let erased = self.host.erase(&self.log.name).await;
-                erased.map(|()| Entry::Renewed(version))
-            }
+            Chore::Expire => Entry::Expire,
+            Chore::Convert => Entry::Convert,
+            Chore::Renew(version) if self.erase_past().await => Entry::Renewed(version),
+            Chore::Renew(_) => return Ended::Chore(Position::ZERO),
             Chore::AskOthers(version) => return self.ask_others(version).await,
         };
-        let step = async { self.propose(entry?.encode()).await };
-        Ended::Chore(self.index_of(step.await).await)
+        Ended::Chore(self.index_of(self.propose(entry.encode()).await).await)
+    }
+
+    /// Returns `false` after a pause if that is not possible yet. Each attempt writes all objects
+    /// again while the log takes no calls, so none is made in vain for a host that is down.
+    async fn erase_past(&self) -> bool {
+        let hosts = self.host.health().await.hosts;
+        if (hosts.iter()).any(|host| !host.is_heard && host.state != HostState::Removed) {
+            sleep(LOOK_EVERY).await;
+            return false;
+        }
+        let erased = self.host.erase(&self.log.name).await;
+        if let Err(error) = &erased {
+            tracing::debug!(log = self.log.name, %error, "cannot erase its former version yet");
+            sleep(ERASE_AGAIN_AFTER).await;
+        }
+        erased.is_ok()
     }
 
     async fn ask_others(&self, version: u16) -> Ended {

@@ -2,12 +2,13 @@
 
 use std::io;
 
+use quorate::parts::hash_of;
 use quorate::{ApplyContext, Timestamp, encode_command};
 
 use super::{Machine, keys};
 use crate::code::Fault;
 use crate::context::Facts;
-use crate::format::{Call, Failure, Reply, Slot};
+use crate::format::{Call, Failure, Fingerprint, Reply, Slot};
 use crate::names::{Id, check_key};
 use crate::store::RowKey;
 
@@ -30,8 +31,8 @@ impl Machine {
         };
         let row_key = keys::reply(call.key, idempotency_key);
         if let Some(row) = self.store.get(&row_key)? {
-            let (first, reply): (u64, Reply) = keys::read(&row)?;
-            if first != fingerprint {
+            let (first, reply): (Fingerprint, Reply) = keys::read(&row)?;
+            if !fingerprint.is_repeat_of(first) {
                 return Err(Failure::KeyReused.into());
             }
             return Ok(reply);
@@ -77,7 +78,7 @@ impl Machine {
         &mut self,
         at: ApplyContext,
         row_key: RowKey,
-        fingerprint: u64,
+        fingerprint: Fingerprint,
         reply: &Reply,
     ) -> io::Result<()> {
         // The text of a panic may have another length on each copy.
@@ -98,7 +99,8 @@ impl Machine {
         let expiries = &mut self.summary.expiries;
         expiries.add(&mut self.store, keys::EXPIRIES, slot, bytes, &expiry)?;
         let row = encode_command(&(fingerprint, reply));
-        self.store.add(row_key, fingerprint ^ reply.hash(), &row)
+        self.store
+            .add(row_key, hash_of(&fingerprint) ^ reply.hash(), &row)
     }
 
     pub(super) fn expire(&mut self) -> io::Result<bool> {
@@ -125,7 +127,7 @@ impl Machine {
                 if found.len() == KEYS_AT_ONCE {
                     next = Some(key.into());
                 } else if self.header_of(keys::key_in_reply(key)?)?.is_none()
-                    && let (fingerprint, Reply::Value(_)) = keys::read::<(u64, Reply)>(row)?
+                    && let (fingerprint, Reply::Value(_)) = keys::read::<(Fingerprint, Reply)>(row)?
                 {
                     found.push((RowKey::from(key), fingerprint));
                 }
@@ -133,7 +135,7 @@ impl Machine {
             })?;
             for (key, fingerprint) in found {
                 let row = encode_command(&(fingerprint, Reply::Erased));
-                self.store.put(key, fingerprint, &[&row])?;
+                self.store.put(key, hash_of(&fingerprint), &[&row])?;
             }
         }
         Ok(())

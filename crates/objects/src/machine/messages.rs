@@ -11,7 +11,7 @@ use std::io;
 
 use quorate::{ApplyContext, Position, encode_command};
 
-use super::summary::named;
+use super::summary::{Received, named};
 use super::{Machine, keys};
 use crate::code::Fault;
 use crate::context::Facts;
@@ -46,8 +46,11 @@ impl Machine {
         reason: Option<&str>,
     ) -> Result<Reply, Fault> {
         let Delivery { log, message, .. } = delivery;
-        let last = self.summary.received.get(log).copied().unwrap_or_default();
-        if delivery.id <= last.id {
+        let received = self.summary.received.get(log).copied().unwrap_or_default();
+        let last = received.mark;
+        // A log that a restore into a new cluster has left out begins again with low ids.
+        let begins_anew = delivery.previous.number == 0 && delivery.sent_at > received.sent_by;
+        if delivery.id <= last.id && !begins_anew {
             return Ok(Reply::Delivered(at.time));
         } else if delivery.previous.id > last.id {
             return Ok(Reply::Gap);
@@ -69,7 +72,10 @@ impl Machine {
             self.summary.unsent += last.number.saturating_sub(delivery.previous.number);
             self.waker.notify_one();
         }
-        *named(&mut self.summary.received, log) = delivery.mark();
+        *named(&mut self.summary.received, log) = Received {
+            mark: delivery.mark(),
+            sent_by: delivery.sent_at,
+        };
         Ok(Reply::Delivered(at.time))
     }
 
@@ -193,10 +199,11 @@ impl Machine {
     /// Lets the messages from a log go on behind those that nobody has any more.
     pub(super) fn note_missed(&mut self, log: &str, upto: Mark) -> bool {
         let last = named(&mut self.summary.received, log);
-        let is_new = upto.id > last.id;
+        let is_new = upto.id > last.mark.id;
         if is_new {
-            self.summary.lost += upto.number.saturating_sub(last.number).max(1);
-            *last = upto;
+            self.summary.lost += upto.number.saturating_sub(last.mark.number).max(1);
+            last.mark = upto;
+            last.sent_by = last.sent_by.max(self.time);
         }
         is_new
     }
@@ -221,7 +228,7 @@ impl Machine {
     /// Returns the entries of other logs that have caused something in this one.
     pub(super) fn needed_entries(&self) -> Vec<(String, Position)> {
         let received = self.summary.received.iter();
-        let sends = received.map(|(log, last)| (log.clone(), Position(last.id.index)));
+        let sends = received.map(|(log, last)| (log.clone(), Position(last.mark.id.index)));
         let queues = self.summary.queues.iter();
         let deliveries = queues.map(|(log, queue)| (log.clone(), queue.applied_at));
         sends.chain(deliveries).collect()

@@ -70,7 +70,7 @@ impl Machine {
                 Answer::Link(Link {
                     sent: queue.sent,
                     removed: queue.removed,
-                    received: self.summary.received.get(&log).copied().unwrap_or_default(),
+                    received: (self.summary.received.get(&log)).map_or_default(|last| last.mark),
                 })
             }
             Query::TryConversion(version, from) => {

@@ -22,6 +22,14 @@ pub(super) struct Queue {
     pub(super) bytes: u64,
 }
 
+/// The last message from another log.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Received {
+    pub(super) mark: Mark,
+    /// Log time by which it was sent.
+    pub(super) sent_by: Timestamp,
+}
+
 /// Effects with one name.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Effects {
@@ -54,7 +62,7 @@ pub(super) struct Summary {
     /// Queues by the names of their receivers.
     pub(super) queues: BTreeMap<String, Queue>,
     /// The last message from each log.
-    pub(super) received: BTreeMap<String, Mark>,
+    pub(super) received: BTreeMap<String, Received>,
     pub(super) timers: Schedule,
     pub(super) effects: BTreeMap<String, Effects>,
     pub(super) expiries: Schedule,

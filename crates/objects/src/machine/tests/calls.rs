@@ -129,3 +129,17 @@ fn an_effect_that_fails_comes_later_and_holds_up_no_other() {
     end(&mut log, true);
     assert_eq!((log.counts().effects, log.counts().failing_effects), (0, 0));
 }
+
+#[test]
+fn a_command_with_its_values_swapped_is_no_repeat() {
+    let of = |version, from: &str, to: &str| {
+        Fingerprint::of(
+            version,
+            &(from, to),
+            &encode(&[from, to].map(str::to_owned)),
+        )
+    };
+    let first = of(1, "ada", "bob");
+    assert!(of(1, "ada", "bob").is_repeat_of(first) && of(2, "ada", "bob").is_repeat_of(first));
+    assert!(!of(1, "bob", "ada").is_repeat_of(first) && !of(2, "ada", "eve").is_repeat_of(first));
+}

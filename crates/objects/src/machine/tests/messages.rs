@@ -240,3 +240,21 @@ fn a_replaced_object_gets_its_former_state_and_timers() {
     fire_all(&mut log);
     assert_eq!(log.lines("ada"), "one timer");
 }
+
+#[test]
+fn the_messages_of_a_log_that_has_begun_anew_count_as_no_repeats() {
+    let mut receiver = Log::new();
+    for entry in sender(&["one", "two", "three"]).queue() {
+        receiver.apply_bytes(&entry);
+    }
+    let mut anew = Log::new();
+    anew.wait(5);
+    receiver.wait(5);
+    anew.call("ada", &send("bob", write("four")));
+    anew.call("ada", &send("bob", write("five")));
+    for entry in [anew.queue(), anew.queue()].concat() {
+        receiver.apply_bytes(&entry);
+    }
+    assert_eq!(receiver.lines("bob"), "one two three four five");
+    assert_eq!(receiver.counts().unsent, 3);
+}

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 use super::files::Place;
 use super::*;
-use crate::format::{Answer, Counts, Query, Wanted, Work};
+use crate::format::{Answer, Counts, Fingerprint, Query, Wanted, Work};
 use crate::{Context, Effect, Object, Timer, values};
 
 /// An object that records its commands.
@@ -171,12 +171,12 @@ impl Log {
     }
 
     fn call_once(&mut self, key: &str, once: Option<&str>, command: &Command) -> Reply {
-        let command = encode(command);
+        let encoded = encode(command);
         self.apply(&Entry::Call(Call {
             key,
             version: 1,
-            command: Some(&command),
-            once: once.map(|once| (once, values::fingerprint(&command))),
+            command: Some(&encoded),
+            once: once.map(|once| (once, Fingerprint::of(1, command, &encoded))),
         }))
     }
 

@@ -43,7 +43,10 @@ fn entries_and_snapshots_keep_their_bytes() {
         key: "ada",
         version: 1,
         command: Some(&encode(&write("one"))),
-        once: Some(("k", values::fingerprint(&encode(&write("one"))))),
+        once: Some((
+            "k",
+            Fingerprint::of(1, &write("one"), &encode(&write("one"))),
+        )),
     };
     let others = [
         Entry::Call(call),
