@@ -169,16 +169,18 @@ fn pages() -> Result<[Step; 3]> {
 }
 
 /// The checked build, and the tests that run in it.
-fn simulated_tests() -> [Step; 6] {
+fn simulated_tests() -> [Step; 7] {
     const BUILD: &str = "--example sim --bin quorate-runtime-sim --bin quorate-shard-sim \
         --test all --test programs";
     const LONG: &str = "--no-fail-fast --test all -- --ignored";
+    const BANK: &str = "--test programs objects::bank -- --ignored";
     const NETWORKS: &str = "--bin quorate-netsim";
     let test = |name, line: &str| Step::new(name, CheckedCargo("test"), line);
     [
         Step::new(CHECKED_BUILD, CheckedCargo("build"), BUILD),
         test("simulated-tests", &format!("{LONG} --skip forty_five")),
         test("simulated-programs", "--test programs"),
+        test("simulated-bank", BANK).tier(All),
         test("modelled-networks", NETWORKS).tier(All),
         test("simulated-growth", &format!("{LONG} forty_five")).tier(All),
         test("scenes-of-play", &format!("{NETWORKS} -- --ignored")).tier(All),

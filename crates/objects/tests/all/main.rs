@@ -4,4 +4,6 @@
 mod archive;
 mod bank;
 mod calls;
+mod kills;
 mod versions;
+mod wallets;

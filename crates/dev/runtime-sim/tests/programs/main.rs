@@ -22,6 +22,7 @@ mod led;
 mod links;
 mod managed;
 mod members;
+mod objects;
 mod process;
 mod queue;
 mod results;
