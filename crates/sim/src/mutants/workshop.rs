@@ -95,7 +95,7 @@ impl Workshop {
         for (file, versions) in files {
             let core = match file.split('/').nth(1) {
                 Some("core") => "crate",
-                Some("sqlite" | "console") => "quorate::core",
+                Some("sqlite" | "console" | "objects") => "quorate::core",
                 _ => "quorate_core",
             };
             let path = self.scratch.join(file);

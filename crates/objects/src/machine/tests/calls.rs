@@ -143,3 +143,21 @@ fn a_command_with_its_values_swapped_is_no_repeat() {
     assert!(of(1, "ada", "bob").is_repeat_of(first) && of(2, "ada", "bob").is_repeat_of(first));
     assert!(!of(1, "bob", "ada").is_repeat_of(first) && !of(2, "ada", "eve").is_repeat_of(first));
 }
+
+#[test]
+fn a_call_to_an_invalid_key_is_refused() {
+    let reply = Log::new().call("", &write("one"));
+    assert!(matches!(reply, Reply::Failed(Failure::Invalid(_))));
+}
+
+#[test]
+fn a_failure_is_a_first_reply() {
+    let mut log = Log::new();
+    for bad in [Command::Panic, write(&"x".repeat(1000))] {
+        log.call_once("ada", Some("k"), &bad);
+        let reused = log.call_once("ada", Some("k"), &write("one"));
+        assert_eq!(reused, Reply::Failed(Failure::KeyReused));
+        log.wait(2 * DAY);
+        log.apply(&Entry::Expire);
+    }
+}

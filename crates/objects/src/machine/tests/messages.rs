@@ -258,3 +258,57 @@ fn the_messages_of_a_log_that_has_begun_anew_count_as_no_repeats() {
     assert_eq!(receiver.lines("bob"), "one two three four five");
     assert_eq!(receiver.counts().unsent, 3);
 }
+
+#[test]
+fn a_receipt_removes_only_the_messages_that_have_arrived() {
+    let mut log = sender(&["one", "two", "three"]);
+    let queue = log.queue();
+    for _ in 0..2 {
+        remove(&mut log, delivery(&queue[1]).id, &Log::new());
+        assert_eq!((log.queue(), log.counts().queued), (queue[2..].to_vec(), 1));
+    }
+}
+
+#[test]
+fn a_message_or_timer_with_a_reason_is_set_aside_without_a_try() {
+    let mut log = sender(&["one", "two"]);
+    log.call("bob", &Command::After(0, write("timer").into()));
+    let (queue, timers) = (log.queue(), log.work().timers);
+    let Some(Entry::Fire(timer, _)) = Entry::decode(&timers[0]) else {
+        panic!("no timer");
+    };
+    log.apply(&Entry::Fire(timer, Some("skipped")));
+    log.apply(&Entry::Deliver(delivery(&queue[0]), Some("skipped")));
+    log.apply_bytes(&queue[1]);
+    assert_eq!((&*log.lines("bob"), log.counts().set_aside), ("two", 2));
+}
+
+#[test]
+fn no_timer_is_sent_before_its_time_or_ahead_of_the_messages_since() -> io::Result<()> {
+    let mut log = Log::new();
+    let later = Command::SendAfter(5, "bob".to_owned(), write("later").into());
+    log.call("ada", &later);
+    log.call("ada", &send("bob", write("first")));
+    // As a leader would propose it whose log a restore has set back since.
+    let mut ahead = log.copy::<Diary>()?;
+    ahead.wait(5);
+    assert_eq!(log.apply_bytes(&ahead.work().timers[0]), Reply::Gap);
+    log.wait(5);
+    fire_all(&mut log);
+    for entry in log.queue() {
+        log.apply_bytes(&entry);
+    }
+    assert_eq!(log.lines("bob"), "first later");
+    Ok(())
+}
+
+#[test]
+fn an_object_counts_its_messages_to_and_from_others() -> io::Result<()> {
+    let mut log = sender(&["one", "two"]);
+    log.apply_bytes(&log.queue()[0]);
+    for (key, counts) in [("ada", (2, 0)), ("bob", (0, 1))] {
+        let header = log.machine.header_of(key)?.expect("it exists");
+        assert_eq!((header.sent, header.received), counts);
+    }
+    Ok(())
+}

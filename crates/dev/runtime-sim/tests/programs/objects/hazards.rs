@@ -1,11 +1,15 @@
-//! A small program with objects. Only its bug needs more than the items that any user has.
+//! A small program with objects. Only its bug and its archive need more than any user has.
 
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
+use quorate::archive::{Archive, Moment};
 use quorate::simulation::{Outcome, SimulatedHost, Simulation, elapsed, expect_panic, simulate};
+use quorate::{Position, Timestamp};
 use quorate_objects::{Collection, Context, Object, ObjectError, Objects};
+use quorate_runtime_sim::store::FaultyStore;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -73,7 +77,7 @@ fn far_key(diaries: &Collection<Diary>) -> String {
 
 /// Waits until the diary with the [far key](far_key) has so many lines, and returns them.
 fn far_lines(world: &mut Simulation, count: usize) -> Vec<String> {
-    world.on(2, async move |cluster| {
+    world.on(1, async move |cluster| {
         let diaries = Collection::<Diary>::new(&cluster);
         let mut watch = diaries.key(&far_key(&diaries)).watch(&())?;
         loop {
@@ -165,4 +169,78 @@ fn a_skip_sets_aside_only_the_message_or_timer_that_ends_the_process() {
             world.settle();
         });
     }
+}
+
+/// Starts a host, and returns its archive once that has a message.
+fn start_and_write(world: &mut Simulation) -> Archive {
+    let archive = Archive::new(Arc::new(FaultyStore::new(0))).upload_every(SECOND);
+    let (objects, uploads) = (Objects::new().collection::<Diary>(), archive.clone());
+    world.start(1, async move |host| {
+        let configure = |config| objects.apply_to(config).archive(uploads.clone());
+        Ok(host.start(configure).await.map(drop)?)
+    });
+    world.on(1, async |cluster| {
+        let diaries = Collection::<Diary>::new(&cluster);
+        let dictate = Command::Dictate(far_key(&diaries), vec!["one".to_owned()]);
+        Ok(diaries.key("ada").execute(&dictate).await.map(drop)?)
+    });
+    world.wait(15 * SECOND);
+    archive
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_restore_refuses_what_would_give_the_logs_no_common_moment() {
+    simulate([0], |world| {
+        let archive = start_and_write(world);
+        let former = archive.clone();
+        world.on(1, async move |cluster| {
+            let refused = cluster.restore_linked(&former, Moment::Index(Position(1)));
+            assert!(
+                refused
+                    .await
+                    .unwrap_err()
+                    .to_string()
+                    .contains("name a time")
+            );
+            Ok(())
+        });
+        world.wipe(1);
+        world.heal();
+        world.on(1, async move |cluster| {
+            cluster.init_new().await?;
+            let diaries = Collection::<Diary>::new(&cluster);
+            diaries.counts().await?;
+            let refused = cluster.restore_all(&archive).await.unwrap_err();
+            assert!(
+                refused.to_string().contains("replace all logs"),
+                "{refused}"
+            );
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_log_that_was_created_later_than_the_moment_of_a_restore_begins_empty() {
+    simulate([0], |world| {
+        let archive = start_and_write(world);
+        world.on(1, async move |cluster| {
+            cluster
+                .restore_linked(&archive, Moment::Time(Timestamp(1)))
+                .await?;
+            let diaries = Collection::<Diary>::new(&cluster);
+            assert_eq!(diaries.counts().await?.objects, 0);
+            let dictate = Command::Dictate(far_key(&diaries), vec!["two".to_owned()]);
+            Ok(diaries.key("ada").execute(&dictate).await.map(drop)?)
+        });
+        assert_eq!(far_lines(world, 1), ["two"]);
+    });
 }
