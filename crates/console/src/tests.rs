@@ -1,6 +1,7 @@
 //! Commands against hosts in this process. The test of the runbook has real processes.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod api;
 mod former;
 mod objects;
 mod shell;
