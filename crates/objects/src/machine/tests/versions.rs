@@ -1,5 +1,6 @@
 use super::*;
-use crate::Former;
+use crate::format::Message;
+use crate::{Former, Id};
 
 /// Version 2. It refuses to convert a diary that begins with "odd".
 #[derive(Default, Serialize, Deserialize)]
@@ -145,4 +146,23 @@ fn an_edit_without_a_new_version_is_refused_and_never_skipped() {
             .halted()
             .is_some_and(|why| why.contains("same version"))
     );
+}
+
+#[test]
+fn a_message_that_only_the_next_version_knows_waits_for_the_switch() -> io::Result<()> {
+    let mut log = Log::new();
+    log.call("ada", &write("one"));
+    let mut log = log.copy::<Book<true>>()?;
+    let tear = Message {
+        from: "bob",
+        key: "ada",
+        command: &encode(&BookCommand::Tear),
+    };
+    log.machine.enqueue(LOG, Id { index: 1, part: 0 }, tear)?;
+    let entry = log.queue().remove(0);
+    assert!(matches!(log.apply_bytes(&entry), Reply::Unreadable(1, _)));
+    log.machine.switch(log.at, 2);
+    log.apply_bytes(&entry);
+    assert_eq!((&*log.lines("ada"), log.counts().set_aside), ("", 0));
+    Ok(())
 }
