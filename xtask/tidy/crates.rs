@@ -50,6 +50,7 @@ const TOOLS: Names = &[
     "quorate-switch",
     "quorate-test-kit",
     "quorate-tutorial",
+    "quorate-typed-queue",
     "xtask",
 ];
 
@@ -114,7 +115,8 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         "quorate-http" => (&["quorate", "quorate-objects"], &[]),
         "quorate-console" => (&["quorate", "quorate-http", "quorate-objects"], &["quorate-sqlite"]),
         "quorate-stored-data" => (&["quorate", "quorate-console", "quorate-sqlite"], &[]),
-        "quorate-tutorial" | "quorate-jobs" | "quorate-s3-test" => {
+        "quorate-jobs" => (&["quorate", "quorate-console", "quorate-objects"], &[]),
+        "quorate-tutorial" | "quorate-typed-queue" | "quorate-s3-test" => {
             (&["quorate", "quorate-console"], &[])
         }
         "quorate-fixtures" => (&[], NODE_ON_RAFT),

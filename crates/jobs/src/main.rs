@@ -1,37 +1,37 @@
-//! A job queue for each tenant, over HTTP. This one program is the host, the service and the console.
-//!
-//! ```text
-//! jobq run --id 1 --dir data --seeds 1=127.0.0.1:7001 --archive archive --http 127.0.0.1:8001
-//! curl -X PUT localhost:8001/acme
-//! curl -d 'paint the fence' localhost:8001/acme/jobs
-//! jobq --dir data show acme
-//! ```
+//! A job queue for each tenant. This one program is the host, the service and the console.
 
-mod http;
-mod outbox;
-mod queue;
 #[cfg(all(test, feature = "simulation"))]
 mod simulated;
+mod tenant;
 mod v1;
 
+use std::io::{self, Write};
 use std::process::ExitCode;
 
-use axum::extract::{Path, State};
-use axum::routing::delete;
 use quorate_console::Console;
+use quorate_console::axum::{Router, response::Html, routing::get};
+use quorate_objects::DueEffect;
 
-use self::queue::{Command, Queue};
+use self::tenant::{Notice, Tenant};
 
 #[tokio::main]
 pub(crate) async fn main() -> ExitCode {
-    // New in this release. The route answers 409 until the operator has switched the version.
-    let cancel = async |State(cluster), Path((tenant, job)): Path<(String, u64)>| {
-        http::execute(&cluster, &tenant, Command::Cancel(job)).await
-    };
-    let routes = http::routes().route("/{tenant}/jobs/{job}", delete(cancel));
     Console::new("2.0")
-        .machine("queue", Queue::default)
-        .after::<v1::Queue>()
-        .main_with(async |cluster, settings| http::serve(cluster, settings, routes).await)
+        .objects::<Tenant>()
+        .on_effect(notify)
+        .routes(Router::new().route("/", get(Html(include_str!("page.html")))))
+        .main(async |_| Ok(()))
         .await
+}
+
+/// Stands for a mail, or a call of the tenant's own system. After a failure, a notice may come
+/// twice, which the receiver can tell by its id.
+#[allow(clippy::unused_async, reason = "yours will wait for another system")]
+async fn notify(due: DueEffect<Notice>) -> io::Result<()> {
+    let Notice { job, task } = due.effect;
+    let (id, tenant) = (due.id, due.key);
+    writeln!(
+        io::stdout(),
+        "notice {id} to {tenant:?}: job {job} is done: {task:?}"
+    )
 }

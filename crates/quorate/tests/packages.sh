@@ -11,7 +11,7 @@ rm -rf "$work"
 mkdir -p "$work/program/src"
 # Whoever builds the workspace first has fetched everything.
 export CARGO_NET_OFFLINE=true
-cargo package --quiet --workspace --exclude quorate-lab --exclude quorate-benches --exclude quorate-tutorial --exclude quorate-jobs --exclude quorate-stored-data --no-verify --allow-dirty --target-dir "$work/made"
+cargo package --quiet --workspace --exclude quorate-lab --exclude quorate-benches --exclude quorate-tutorial --exclude quorate-jobs --exclude quorate-typed-queue --exclude quorate-stored-data --no-verify --allow-dirty --target-dir "$work/made"
 for package in "$work"/made/package/*.crate; do
     # With the present time, or cargo would take a changed file for the former one.
     tar xmzf "$package" -C "$work"

@@ -8,10 +8,8 @@ use quorate_objects::{Context, Former, Object, ObjectLog};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Seats, Site, files_with, resolve};
+use super::{Seats, Site, files_with};
 use crate::Console;
-
-const RUNBOOK: &str = include_str!("../../../../docs/library/runbook.md");
 
 #[derive(Default, Serialize, Deserialize)]
 struct Wallet {
@@ -408,17 +406,4 @@ async fn orders_for_a_collection_reach_all_its_logs() {
         assert_eq!(log["wanted_copies"], 1);
     }
     site.cluster.shutdown().await;
-}
-
-#[test]
-fn the_runbook_has_only_commands_that_exist() {
-    let lines = RUNBOOK
-        .lines()
-        .filter_map(|line| line.strip_prefix("host1$ bank "));
-    let lines: Vec<_> = lines.collect();
-    assert!(lines.len() > 10);
-    for line in lines {
-        let words: Vec<_> = line.split(' ').collect();
-        assert!(resolve(&words).is_ok(), "{line}");
-    }
 }

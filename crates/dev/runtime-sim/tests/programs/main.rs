@@ -13,9 +13,8 @@ mod hosts;
 mod init;
 #[path = "../../../../jobs/src"]
 mod jobs {
-    mod outbox;
-    mod queue;
     mod simulated;
+    mod tenant;
     mod v1;
 }
 mod led;
@@ -30,6 +29,13 @@ mod rollouts;
 mod sign_ups;
 mod stopped_logs;
 mod timers;
+#[path = "../../../typed-queue/src"]
+mod typed_queue {
+    mod outbox;
+    mod queue;
+    mod simulated;
+    mod v1;
+}
 mod versions;
 
 use quorate::simulation::Outcome as Result;

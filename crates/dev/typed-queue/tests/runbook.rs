@@ -1,212 +1,36 @@
-//! Runs the lines of `docs/library/runbook.md` on real processes, while tenants write.
-//!
-//! Each machine is a folder and a network namespace, and the test plays systemd. It changes the
-//! lines only in their paths and in the index of the example, and it answers their questions with
-//! `--yes`.
+//! Runs the lines of `docs/library/runbook.md` on typed logs, while tenants write.
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
+#[path = "../../../jobs/tests/all/site.rs"]
+mod site;
+
+use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::net::UnixDatagram;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Output, Stdio};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_fixtures::namespaces;
 use serde_json::Value;
 
-const PAGE: &str = include_str!("../../../docs/library/runbook.md");
-const SETTINGS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/host.toml");
+use self::site::{Program, Site, TIMEOUT, assert_has, until};
+
+const PROGRAM: Program = Program {
+    installed: env!("CARGO_BIN_EXE_typed-queue-former"),
+    next: env!("CARGO_BIN_EXE_typed-queue"),
+    http_variable: "JOBS_HTTP",
+};
 const TENANTS: [&str; 3] = ["acme", "initech", "o'hara"];
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Acknowledged jobs: their tenants, numbers and tasks.
 type Ledger = BTreeSet<(&'static str, u64, String)>;
 
-struct Machine {
-    root: PathBuf,
-    address: String,
-    http: String,
-    process: Option<Child>,
-}
-
-struct Site {
-    machines: BTreeMap<u64, Machine>,
-    /// Sections of the page that have run.
-    followed: BTreeSet<&'static str>,
-    dir: tempfile::TempDir,
-}
-
 impl Site {
-    fn new() -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let machine = |id: u64| {
-            let root = dir.path().join(format!("host{id}"));
-            fs::create_dir_all(root.join("usr/local/bin")).unwrap();
-            let link =
-                |program, place| std::os::unix::fs::symlink(program, root.join(place)).unwrap();
-            link(env!("CARGO_BIN_EXE_jobq-former"), "usr/local/bin/jobq");
-            link(env!("CARGO_BIN_EXE_jobq"), "jobq-new");
-            let machine = Machine {
-                root,
-                address: format!("{}:7000", namespaces::ip(id)),
-                http: format!("{}:8000", namespaces::ip(id)),
-                process: None,
-            };
-            (id, machine)
-        };
-        Self {
-            machines: (1..=4).map(machine).collect(),
-            followed: BTreeSet::new(),
-            dir,
-        }
-    }
-
-    fn start(&mut self, id: u64) {
-        let seeds = [1, 2, 3].map(|seed| format!("{seed}={}", self.machines[&seed].address));
-        let machine = self.machines.get_mut(&id).unwrap();
-        let notify = machine.root.join("notify");
-        let _ = fs::remove_file(&notify);
-        let systemd = UnixDatagram::bind(&notify).unwrap();
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(machine.root.join("log"));
-        let mut host = namespaces::command(id, machine.root.join("usr/local/bin/jobq"));
-        // Flags and variables replace the names and the paths in the file.
-        host.args(["run", "--config", SETTINGS, "--id", &id.to_string()])
-            .args(["--seeds", &seeds.join(","), "--address", &machine.address])
-            .arg("--archive-every=1s")
-            .envs(machine.variables())
-            .env("QUORATE_ARCHIVE", self.dir.path().join("archive"))
-            .env("QUORATE_SECRET", self.dir.path().join("secret"))
-            .env("JOBS_HTTP", &machine.http)
-            .env("NOTIFY_SOCKET", &notify);
-        machine.process = Some(
-            host.stdout(Stdio::null())
-                .stderr(log.unwrap())
-                .spawn()
-                .unwrap(),
-        );
-        let mut said = [0; 64];
-        systemd.set_read_timeout(Some(TIMEOUT / 4)).unwrap();
-        systemd.recv(&mut said).unwrap();
-        assert!(said.starts_with(b"READY=1"));
-    }
-
-    fn stop(&mut self, id: u64, signal: &str) -> Option<ExitStatus> {
-        let mut process = self.machines.get_mut(&id).unwrap().process.take()?;
-        let kill = format!("kill -{signal} {}", process.id());
-        Command::new("sh").args(["-c", &kill]).status().unwrap();
-        Some(process.wait().unwrap())
-    }
-
-    fn lose_disks(&mut self, ids: &[u64]) {
-        for id in ids {
-            self.stop(*id, "KILL");
-            fs::remove_dir_all(self.machines[id].root.join("var/lib/jobq")).unwrap();
-        }
-    }
-
-    fn shell(&self, id: u64, line: &str) -> Output {
-        let machine = &self.machines[&id];
-        let mut shell = Command::new("sh");
-        shell.args(["-c", line]).envs(machine.variables());
-        shell.stdin(Stdio::null()).output().unwrap()
-    }
-
-    /// Runs a line that has to succeed. Returns its output, behind the warning if it has asked.
-    fn run(&mut self, id: u64, line: &str) -> String {
-        let exited = |status: Option<ExitStatus>| status.and_then(|status| status.code());
-        match line {
-            "systemctl start jobq" => self.start(id),
-            // A host that was removed has ended by itself, or is about to.
-            "systemctl stop jobq" => assert!(matches!(exited(self.stop(id, "TERM")), Some(0 | 77))),
-            "systemctl restart jobq" => {
-                assert_eq!(exited(self.stop(id, "TERM")), Some(0));
-                self.start(id);
-            }
-            _ => {
-                let mut output = self.shell(id, line);
-                let mut warning = String::from_utf8_lossy(&output.stderr).into_owned();
-                if warning.contains("add --yes") {
-                    assert_eq!(output.status.code(), Some(1));
-                    output = self.shell(id, &format!("{line} --yes"));
-                } else {
-                    warning.clear();
-                }
-                assert!(output.status.success(), "{line} on host {id}: {output:?}");
-                return warning + &String::from_utf8(output.stdout).unwrap();
-            }
-        }
-        String::new()
-    }
-
-    /// Runs one block of a section, and returns the output of each line.
-    fn follow(
-        &mut self,
-        section: &'static str,
-        block: usize,
-        changes: &[(&str, &str)],
-    ) -> Vec<String> {
-        self.followed.insert(section);
-        let text = PAGE
-            .split("\n## ")
-            .find(|text| text.starts_with(section))
-            .unwrap();
-        let mut lines = text
-            .split("```console\n")
-            .nth(block + 1)
-            .unwrap()
-            .to_owned();
-        for (example, actual) in changes {
-            lines = lines.replace(example, actual);
-        }
-        let mut outputs = Vec::new();
-        for line in lines.lines().take_while(|line| *line != "```") {
-            let (prompt, line) = line.split_once("$ ").unwrap();
-            let ids = prompt
-                .strip_prefix("host")
-                .map_or(vec![1, 2, 3], |id| vec![id.parse().unwrap()]);
-            for id in ids {
-                let root = self.machines[&id].root.display().to_string();
-                let line = line.replace(" /var/", &format!(" {root}/var/"));
-                outputs.push(self.run(id, &line.replace(" /usr/", &format!(" {root}/usr/"))));
-            }
-        }
-        outputs
-    }
-
-    fn json(&self, line: &str) -> Value {
-        serde_json::from_slice(&self.shell(1, &format!("jobq --json {line}")).stdout)
-            .unwrap_or_default()
-    }
-
-    /// Returns the lines to paste, once the status has a finding with this cause.
-    fn advice(&self, cause: &str) -> Vec<String> {
-        let mut lines = Vec::new();
-        until(cause, || {
-            let status = self.json("status");
-            let findings = status["findings"].as_array().into_iter().flatten();
-            let commands = findings
-                .filter(|finding| finding["cause"] == cause)
-                .map(|finding| &finding["commands"]);
-            let commands = commands.filter_map(Value::as_array).flatten();
-            lines = commands
-                .map(|command| command["line"].as_str().unwrap().to_owned())
-                .collect();
-            !lines.is_empty()
-        });
-        lines
-    }
-
     /// Returns the jobs that the tenants have, as host 1 reads them with these flags.
     fn jobs(&self, flags: &str) -> Ledger {
         let mut all = Ledger::new();
@@ -229,32 +53,6 @@ impl Site {
     }
 }
 
-impl Machine {
-    fn variables(&self) -> [(&str, String); 3] {
-        let root = self.root.display();
-        let path = std::env::var("PATH").unwrap();
-        [
-            ("PATH", format!("{root}/usr/local/bin:{path}")),
-            ("HOME", root.to_string()),
-            ("QUORATE_DIR", format!("{root}/var/lib/jobq")),
-        ]
-    }
-}
-
-impl Drop for Site {
-    fn drop(&mut self) {
-        for id in 1..=4 {
-            self.stop(id, "KILL");
-            if std::thread::panicking() {
-                let log =
-                    fs::read_to_string(self.machines[&id].root.join("log")).unwrap_or_default();
-                let last: Vec<_> = log.lines().rev().take(20).collect();
-                eprintln!("host {id}, the latest first:\n{}", last.join("\n"));
-            }
-        }
-    }
-}
-
 fn request(address: &str, line: &str, body: &str, timeout: Duration) -> io::Result<(u16, String)> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(timeout))?;
@@ -269,14 +67,6 @@ fn request(address: &str, line: &str, body: &str, timeout: Duration) -> io::Resu
         .split_once("\r\n\r\n")
         .and_then(|(head, body)| Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned())));
     parts.ok_or(io::ErrorKind::UnexpectedEof.into())
-}
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !holds() {
-        assert!(Instant::now() < deadline, "no {what}");
-        sleep(Duration::from_millis(200));
-    }
 }
 
 /// A writer for each tenant, which tries one host after the other.
@@ -350,11 +140,6 @@ impl Drop for Ending {
     fn drop(&mut self) {
         self.0.has_ended.store(true, Ordering::Relaxed);
     }
-}
-
-#[track_caller]
-fn assert_has(text: &str, part: &str) {
-    assert!(text.contains(part), "{part:?} is not in: {text}");
 }
 
 fn undo(site: &mut Site, load: &Load) {
@@ -462,11 +247,7 @@ fn each_duty_of_the_runbook_keeps_the_writes_that_it_promises() {
     if !namespaces::enter(test, 4) {
         return;
     }
-    let site = &mut Site::new();
-    site.run(1, "jobq secret > ~/../secret");
-    (1..=3).for_each(|id| site.start(id));
-    site.run(1, "jobq init");
-    site.run(1, "jobq wait");
+    let site = &mut Site::found(PROGRAM);
     let load = Ending(Arc::default());
     let load = &load.0;
     for tenant in TENANTS {
@@ -501,18 +282,11 @@ fn each_duty_of_the_runbook_keeps_the_writes_that_it_promises() {
     assert_has(&site.follow("Each week", 0, &[])[0], "verified 5 of 5 logs");
     lose_all_disks(site, load);
     lose_two_disks(site, load);
-    site.run(
-        4,
-        &format!(
-            "ln -sf ~/jobq-new {}/usr/local/bin/jobq",
-            site.machines[&4].root.display()
-        ),
-    );
+    site.install_next(4);
     site.follow("Replace a host", 0, &[]);
     load.check(site);
     assert_eq!(site.json("logs --host 3"), Value::Array(Vec::new()));
     delete(site, load);
 
-    let sections = PAGE.split("\n## ").filter(|text| text.contains("$ jobq "));
-    assert_eq!(site.followed.len(), sections.count());
+    site.assert_has_followed_all("shop");
 }
