@@ -296,13 +296,13 @@ async fn rates(factor: f64) -> Result<Table> {
     for _ in 0..ROUNDS {
         let seed = seeds.next();
         let draw = move |number| key(Rng::new(seed ^ number).below(objects));
-        let (log, payees, payers) = (log.clone(), wallets.clone(), wallets.clone());
+        let (log, holders, payers) = (log.clone(), wallets.clone(), wallets.clone());
         let write = move |_| {
             let log = log.clone();
             async move { Ok(log.execute(&Command::Credit(1)).await.map(drop)?) }
         };
         typed.push(rate(&wallets, time, write).await?);
-        let credit = move |number| execute(payees.clone(), draw(number), Command::Credit(1));
+        let credit = move |number| execute(holders.clone(), draw(number), Command::Credit(1));
         plain.push(rate(&wallets, time, credit).await?);
         let pay = move |number: u64| {
             let to = draw(!number);
