@@ -147,8 +147,8 @@ async fn accept(
         }
         let place = Arc::new(Place::new());
         let watched = Arc::downgrade(&place);
-        let served = Arc::clone(server).serve(stream, place, closing.clone());
-        newcomers.push_back((watched, tasks.spawn(served)));
+        let task = Arc::clone(server).serve(stream, place, closing.clone());
+        newcomers.push_back((watched, tasks.spawn(task)));
     }
 }
 

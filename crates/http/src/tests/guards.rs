@@ -136,10 +136,10 @@ async fn a_program_checks_the_key_that_the_routes_use() {
     };
     let cluster = start(1).await;
     let routes = api().router(cluster.host(1)).route_layer(from_fn(check));
-    let router = Router::new().nest("/{key}", routes);
+    let app = Router::new().nest("/{key}", routes);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let site = Site(listener.local_addr().unwrap());
-    tokio::spawn(axum::serve(listener, router).into_future());
+    tokio::spawn(axum::serve(listener, app).into_future());
 
     assert_eq!(site.credit("/v1/objects/wallets/%61da%2F1", 5).await, 5);
     let listed = site.get("/v1/objects/wallets?prefix=ada/").await;

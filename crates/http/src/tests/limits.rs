@@ -98,7 +98,7 @@ async fn a_slow_head_and_a_reader_that_stalls_lose_their_connections() {
     let endless = async move || {
         let token = token.upgrade();
         Body::from_stream(stream::repeat_with(move || {
-            let _held = &token;
+            assert!(token.is_some(), "the stream holds it until it is dropped");
             Ok::<_, Infallible>(vec![0; 1 << 16])
         }))
     };
