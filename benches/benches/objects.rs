@@ -362,7 +362,8 @@ async fn large(factor: f64) -> Result<Table> {
     let mut hosts = Hosts::start("large")?;
     let (_client, wallets) = hosts.connect().await?;
     // These come first, so that the others push them out of the caches of the hosts.
-    let small: Vec<_> = (objects..objects + 300).map(key).collect();
+    let all = objects + scaled(300, factor);
+    let small: Vec<_> = (objects..all).map(key).collect();
     for key in &small {
         wallets.key(key).execute(&Command::Credit(1)).await?;
     }
@@ -389,7 +390,7 @@ async fn large(factor: f64) -> Result<Table> {
     rows.push(("clean stop of a host, s", began.elapsed().as_secs_f64()));
     rows.push(("restart after that, s", hosts.restart()?));
     rows.push(("restart after a kill, s", hosts.restart()?));
-    assert_eq!(wallets.counts().await?.objects, objects + 300);
+    assert_eq!(wallets.counts().await?.objects, all);
     let head = format!("{} objects of 2 KB, a budget of 128 MiB", grouped(objects));
     Ok(table_of(&head, &rows))
 }

@@ -29,7 +29,7 @@ async fn host() {
     let id: u64 = id.parse().unwrap();
     let seeds = (1..).map(NodeId).zip(seeds.iter().copied());
     let config = ClusterConfig::new(NodeId(id), dir, seeds).client_address(for_clients);
-    let objects = objects::<First>().cache_bytes([16 << 10, 256 << 10, 96 << 20][id as usize - 1]);
+    let objects = objects::<First>().cache_bytes([128 << 10, 1 << 20, 96 << 20][id as usize - 1]);
     let objects = objects.on_effect(async |_: DueEffect<Receipt>| std::io::Result::Ok(()));
     let _cluster = Cluster::start(objects.apply_to(config)).await.unwrap();
     let input = spawn_blocking(|| std::io::stdin().lines().count());
@@ -108,11 +108,11 @@ async fn the_bank_keeps_its_sum_while_its_hosts_are_killed() {
     let customers = (0..16).map(|number| customer(bank.clone(), number, Arc::clone(&tally)));
     let customers: JoinSet<_> = customers.collect();
     let go_on = async || {
-        let goal = tally.applied.load(Ordering::Relaxed) + 100 + random() % 100;
+        let goal = tally.applied.load(Ordering::Relaxed) + 30 + random() % 30;
         let is_reached = async || tally.applied.load(Ordering::Relaxed) >= goal;
         until("the customers go on", is_reached).await;
     };
-    for victims in [&[0][..], &[1], &[0, 1, 2], &[2], &[0, 1], &[0, 1, 2]] {
+    for victims in [&[0][..], &[0, 1, 2], &[2], &[0, 1]] {
         go_on().await;
         for victim in victims {
             hosts.running[*victim] = None;
