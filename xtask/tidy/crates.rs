@@ -113,7 +113,10 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         "quorate-sqlite" | "quorate-objects" => (&["quorate"], &[]),
         "quorate-restate-bench" => (&["quorate", "quorate-http", "quorate-objects"], &[]),
         "quorate-http" => (&["quorate", "quorate-objects"], &[]),
-        "quorate-console" => (&["quorate", "quorate-http", "quorate-objects"], &["quorate-sqlite"]),
+        "quorate-console" => (
+            &["quorate", "quorate-http", "quorate-objects"],
+            &["quorate-sqlite"],
+        ),
         "quorate-stored-data" => (&["quorate", "quorate-console", "quorate-sqlite"], &[]),
         "quorate-jobs" => (&["quorate", "quorate-console", "quorate-objects"], &[]),
         "quorate-tutorial" | "quorate-typed-queue" | "quorate-s3-test" => {

@@ -46,10 +46,10 @@ mod state;
 mod store;
 
 pub use engine::{
-    Accepting, Answer, ArchiveStatus, Arrival, CopyStatus, Counters, Driver, End, Engine, ProgramFinding,
-    EngineConfig, Inputs, Io, JournalStatus, Notice, Outgoing, Request, RuntimeLimits, Shares,
-    SnapshotFailure, SnapshotIo, SnapshotTask, SnapshotWorker, Unsaved, Update, WriteKind,
-    load_snapshot, panic_message,
+    Accepting, Answer, ArchiveStatus, Arrival, CopyStatus, Counters, Driver, End, Engine,
+    EngineConfig, Inputs, Io, JournalStatus, Notice, Outgoing, ProgramFinding, Request,
+    RuntimeLimits, Shares, SnapshotFailure, SnapshotIo, SnapshotTask, SnapshotWorker, Unsaved,
+    Update, WriteKind, load_snapshot, panic_message,
 };
 pub use error::RecoveryError;
 pub use history::{

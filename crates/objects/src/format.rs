@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate::parts::hash_of;
+use quorate::parts::{exact_hash_of, hash_of};
 use quorate::{Position, Timestamp, encode_command};
 use serde::{Deserialize, Serialize};
 
@@ -72,7 +72,7 @@ impl Fingerprint {
     pub(crate) fn of<T: Serialize>(version: u16, command: &T, encoded: &[u8]) -> Self {
         Self {
             version,
-            exact: hash_of(command) as u32,
+            exact: exact_hash_of(command) as u32,
             lasting: values::fingerprint(encoded) as u32,
         }
     }

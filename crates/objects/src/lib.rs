@@ -39,3 +39,7 @@ pub use self::machine::ObjectLog;
 pub use self::names::Id;
 pub use self::object::{Effect, Former, Object};
 pub use self::setup::{DueEffect, Objects};
+
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/library/objects.md")]
+struct Manual;

@@ -1,6 +1,6 @@
 //! Parts that Quorate's own state machines share with typed ones. They may change in any release.
 
-pub use quorate_core::parts::{cross, has_hash, hash_of, loose_hash_of};
+pub use quorate_core::parts::{cross, exact_hash_of, has_hash, hash_of, loose_hash_of};
 pub use quorate_node::runtime::background::spawn_steady;
 pub use quorate_node::runtime::tasks::leave_worker;
 pub use quorate_node::runtime::{catch_panic, lock};

@@ -187,10 +187,7 @@ pub(crate) enum Work {
     /// As a command of the fourth rules or later ones, it first merges the indexes of FTS5.
     Vacuum,
     /// From the third rules on: a `Migration` that ends its list, and so has to leave all usable.
-    LastMigration {
-        earlier: Vec<u64>,
-        script: String,
-    },
+    LastMigration { earlier: Vec<u64>, script: String },
     /// From the fourth rules on: a script that runs as a migration does, but is not counted.
     Dump(String),
 }

@@ -19,7 +19,7 @@ pub fn hash_of<T: Serialize + ?Sized>(value: &T) -> u64 {
 }
 
 /// Does the same, but the order within a `Vec`, a `VecDeque` and a slice counts.
-pub(super) fn exact_hash_of<T: Serialize + ?Sized>(value: &T) -> u64 {
+pub fn exact_hash_of<T: Serialize + ?Sized>(value: &T) -> u64 {
     observe(value, Exact)
 }
 

@@ -26,8 +26,7 @@ use serde::de::DeserializeOwned;
 
 use self::chunks::{Chunks, Reader};
 pub use self::encoding::{Encoding, EncodingError, decode_command, encode_command};
-use self::hash::exact_hash_of;
-pub use self::hash::{hash_of, loose_hash_of};
+pub use self::hash::{exact_hash_of, hash_of, loose_hash_of};
 use self::hashed::StoresHashes;
 use self::serialized::Head;
 pub use self::serialized::Serialized;

@@ -562,7 +562,11 @@ fn a_damaged_journal_is_deleted_only_once_no_log_needs_a_repair() {
         let files = host.disk.list().expect("the disk works");
         files.iter().any(|file| super::disk::is_set_aside(file))
     };
-    let delete = || host.directory.delete_set_aside(None).expect("the disk works");
+    let delete = || {
+        host.directory
+            .delete_set_aside(None)
+            .expect("the disk works")
+    };
     assert!(!delete() && has_damaged_files());
     host.directory.remove(&name("hit")).expect("the disk works");
     assert!(delete() && !has_damaged_files());

@@ -169,7 +169,9 @@ async fn tend(
             if journal.has_removed_logs() {
                 may_keep_removed = true;
                 if journal.begin_purge().is_none() {
-                    tracing::warn!("the journal keeps data of deleted logs until the disk has room");
+                    tracing::warn!(
+                        "the journal keeps data of deleted logs until the disk has room"
+                    );
                 }
             }
             if may_keep_removed {

@@ -86,7 +86,11 @@ impl Cluster {
     }
 
     /// Drops the log that has this name. A reservation of the name stays.
-    pub(super) fn drop_present<'a>(&'a self, name: &'a str, options: DropOptions) -> Pending<'a, ()> {
+    pub(super) fn drop_present<'a>(
+        &'a self,
+        name: &'a str,
+        options: DropOptions,
+    ) -> Pending<'a, ()> {
         Box::pin(async move {
             let (mut before, id) = self.look_up_in_catalog(name, self.deadline()).await?;
             let id = id.ok_or_else(|| ClusterError::NotFound(name.to_owned()))?;

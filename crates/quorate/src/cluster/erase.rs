@@ -134,7 +134,10 @@ struct Eraser {
 impl Eraser {
     async fn run(mut self) {
         let mut next_sweep = Instant::now() + SWEEP_EVERY;
-        while !matches!(timeout_at(next_sweep, self.views.changed()).await, Ok(Err(_))) {
+        while !matches!(
+            timeout_at(next_sweep, self.views.changed()).await,
+            Ok(Err(_))
+        ) {
             if next_sweep <= Instant::now() {
                 next_sweep = Instant::now() + SWEEP_EVERY;
                 self.sweep().await;

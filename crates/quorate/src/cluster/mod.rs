@@ -227,7 +227,10 @@ impl Cluster {
         };
         let ports = serve(service, listener, host, config.port);
         let this = Self::launch(handle, driver, ports, stopping, end);
-        config.tasks.iter().for_each(|task| this.spawn_task(&**task));
+        config
+            .tasks
+            .iter()
+            .for_each(|task| this.spawn_task(&**task));
         Ok(this)
     }
 

@@ -142,6 +142,9 @@ fn a_command_with_its_values_swapped_is_no_repeat() {
     let first = of(1, "ada", "bob");
     assert!(of(1, "ada", "bob").is_repeat_of(first) && of(2, "ada", "bob").is_repeat_of(first));
     assert!(!of(1, "bob", "ada").is_repeat_of(first) && !of(2, "ada", "eve").is_repeat_of(first));
+
+    let of_list = |list: Vec<u8>| Fingerprint::of(1, &list, &encode(&list));
+    assert!(!of_list(vec![1, 2]).is_repeat_of(of_list(vec![2, 1])));
 }
 
 #[test]

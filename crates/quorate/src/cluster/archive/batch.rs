@@ -150,7 +150,10 @@ impl<'a> Batch<'a> {
     }
 }
 
-fn outcome_of(mut done: Vec<LogReport>, failed: Vec<(String, ArchiveError)>) -> Result<Vec<LogReport>> {
+fn outcome_of(
+    mut done: Vec<LogReport>,
+    failed: Vec<(String, ArchiveError)>,
+) -> Result<Vec<LogReport>> {
     done.sort_by_key(|report| (report.name.clone(), report.point.time));
     if failed.is_empty() {
         Ok(done)

@@ -72,7 +72,8 @@ impl Cluster {
         let mut names: BTreeSet<_> = present.map(|log| log.name.clone()).collect();
         let archived = archive.logs().await?.into_iter();
         // An earlier call has dropped these.
-        let reserved = archived.filter(|log| self.is_linked(&log.kind) && catalog.is_reserved(&log.name));
+        let reserved =
+            archived.filter(|log| self.is_linked(&log.kind) && catalog.is_reserved(&log.name));
         names.extend(reserved.map(|log| log.name));
         let mut logs = Linked::new();
         for name in names {
@@ -127,7 +128,9 @@ impl Cluster {
             let batch = &batch;
             let job = async move {
                 if is_restored {
-                    return Ok(LogReport::new(name, histories.last()).with("it had been restored before"));
+                    return Ok(
+                        LogReport::new(name, histories.last()).with("it had been restored before")
+                    );
                 }
                 let mut report = self.begin_linked(name, start, histories, batch).await?;
                 report.notes.extend(note.map(str::to_owned));
@@ -160,9 +163,13 @@ impl Cluster {
 
     /// Drops the log with this name, if there is one, and keeps programs from creating another.
     async fn reserve(&self, name: &str) -> Result<()> {
-        self.order(vec![Order::ReserveName(name.to_owned())]).await?;
+        self.order(vec![Order::ReserveName(name.to_owned())])
+            .await?;
         // Its later writes are discarded in any case.
-        match self.drop_present(name, DropOptions::default().unarchived()).await {
+        match self
+            .drop_present(name, DropOptions::default().unarchived())
+            .await
+        {
             Err(ClusterError::NotFound(_)) => Ok(()),
             dropped => Ok(dropped?),
         }
@@ -226,7 +233,8 @@ impl Trial<'_> {
             needed.extend(self.needed_by(&built)?);
             ends.insert(name.clone(), built.report.point.position);
         }
-        let is_met = |(log, index): &(String, Position)| ends.get(log).is_none_or(|end| end >= index);
+        let is_met =
+            |(log, index): &(String, Position)| ends.get(log).is_none_or(|end| end >= index);
         let do_fit = needed.iter().all(is_met);
         let starts = ends.into_iter().map(|(name, end)| (name, Start::At(end)));
         Ok((starts.collect(), do_fit))
@@ -245,7 +253,11 @@ impl Trial<'_> {
     }
 
     /// Returns an empty start if the earliest state of a log is later than `time`, and is empty.
-    async fn empty_start(&self, histories: &mut Histories, time: Timestamp) -> Result<Option<Start>> {
+    async fn empty_start(
+        &self,
+        histories: &mut Histories,
+        time: Timestamp,
+    ) -> Result<Option<Start>> {
         let first = histories.spans().first().map(|span| span.first);
         let Some(first) = first.filter(|first| time < first.time) else {
             return Ok(None);

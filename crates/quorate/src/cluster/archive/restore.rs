@@ -170,7 +170,11 @@ impl Cluster {
     }
 
     /// Lists the logs that a restore may mean, once the archive has its moment.
-    pub(super) async fn histories_for(&self, archive: &Archive, restore: &Restore) -> Result<Histories> {
+    pub(super) async fn histories_for(
+        &self,
+        archive: &Archive,
+        restore: &Restore,
+    ) -> Result<Histories> {
         let name = &restore.source;
         let own = self.cluster_id().await?;
         let sources = archive.sources().await?;
@@ -520,7 +524,11 @@ impl Cluster {
         Box::pin(self.restore_state(histories, restore, batch)).await
     }
 
-    pub(super) async fn create_empty(&self, log: &Description, report: &mut LogReport) -> Result<()> {
+    pub(super) async fn create_empty(
+        &self,
+        log: &Description,
+        report: &mut LogReport,
+    ) -> Result<()> {
         if self.look_up(&log.name, self.deadline()).await?.is_none() {
             let spec = self.spec_of(log, report);
             let id = LogId::new(

@@ -194,10 +194,11 @@ fn marked_end(objects: &[Object]) -> Option<Point> {
     let last_epoch = objects.iter().map(|object| object.series.id.epoch).max();
     // A primary that has missed a promotion does not know the end. In release 0.1.4, the caller of
     // the drop has written the mark, in no series.
-    let knows_end = |series: Series| {
-        Some(series.id.epoch) == last_epoch || series == Series::default()
-    };
-    let marks = objects.iter().filter(|object| object.content == Content::End);
+    let knows_end =
+        |series: Series| Some(series.id.epoch) == last_epoch || series == Series::default();
+    let marks = objects
+        .iter()
+        .filter(|object| object.content == Content::End);
     let trusted = marks.filter(|mark| knows_end(mark.series));
     trusted.map(|mark| mark.last).max()
 }
