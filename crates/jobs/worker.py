@@ -39,7 +39,8 @@ class Service:
         # All attempts have the same key, so one with an unknown outcome is safe to repeat.
         headers = {"Content-Type": "application/json", "Idempotency-Key": str(uuid.uuid4())}
         body = json.dumps(command)
-        return self._repeat(lambda: json.load(self._send("POST", tenant, headers, body)))
+        reply = self._repeat(lambda: self._send("POST", tenant, headers, body).read())
+        return dict(json.loads(reply))
 
     def transfer(self, tenant: str, to: str, credits: int) -> bool:
         """Moves credits to another tenant. Returns False if the tenant has too few."""

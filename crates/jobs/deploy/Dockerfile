@@ -1,5 +1,5 @@
 # docker build -f crates/jobs/deploy/Dockerfile -t jobq .
-# The service asks for no password, so it listens only on loopback, here that of the machine:
+# Without a secret, the host listens only on loopback, here that of the machine:
 # docker run --name jobq --network host -v jobq:/var/lib/jobq jobq
 # docker exec -it jobq jobq status
 FROM rust:1.100-slim-bookworm AS build
@@ -16,4 +16,4 @@ USER 65532:65532
 VOLUME /var/lib/jobq
 EXPOSE 7000 8000 9000
 ENTRYPOINT ["jobq"]
-CMD ["run", "--id=1", "--seeds=1=127.0.0.1:7000"]
+CMD ["run", "--id=1", "--seeds=1=127.0.0.1:7000", "--api=127.0.0.1:8000"]

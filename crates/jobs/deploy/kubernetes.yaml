@@ -8,9 +8,9 @@
 #   kubectl apply -f kubernetes.yaml
 #   kubectl exec jobq-0 -- jobq init
 #
-# The service asks for no password, so it listens only on 127.0.0.1:8000 of its pod. Add your
-# gateway as a second container, with a port named `gateway`. For a trial, use
-# `kubectl port-forward jobq-0 8000`.
+# Callers of the service `jobq` need the token. Its port has no encryption, so put TLS before it if
+# you do not trust the network of the pods. For a trial, use `kubectl port-forward jobq-0 8000`.
+#   kubectl exec jobq-0 -- jobq secret --token /etc/jobq/secret
 #
 # To grow, raise `replicas`. To shrink, run `jobq remove HOST --wait` for each of the highest ids.
 # Then lower `replicas`, and delete their volume claims.
@@ -33,7 +33,7 @@ metadata:
 spec:
   selector: {app: jobq}
   ports:
-    - {name: http, port: 8000, targetPort: gateway}
+    - {name: http, port: 8000, targetPort: api}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -83,6 +83,7 @@ spec:
             - {name: QUORATE_SECRET, value: /etc/jobq/secret}
             - {name: QUORATE_REUSE_ID, value: "true"}
             - {name: QUORATE_LISTEN_ON, value: 0.0.0.0}
+            - {name: QUORATE_API, value: "0.0.0.0:8000"}
             - {name: QUORATE_PAGE, value: "0.0.0.0:9000"}
             # Empty unless your Kubernetes copies this label from the node to the pod.
             - name: QUORATE_ZONE
@@ -92,6 +93,7 @@ spec:
             - secretRef: {name: jobq-archive}
           ports:
             - {name: hosts, containerPort: 7000}
+            - {name: api, containerPort: 8000}
             - {name: page, containerPort: 9000}
           startupProbe:
             httpGet: {path: /livez, port: page}

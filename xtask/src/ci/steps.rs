@@ -40,7 +40,7 @@ fn code(seed: u32) -> Vec<Step> {
     // With an example, these have the features of the tests, so they share that build. Clippy checks
     // the other examples, and `counter` runs as a doctest.
     const BUILD: &str = "build --workspace --example embed --example undo --example mutants \
-        --example tidy --bin quorate-lab --bin quorate-kv";
+        --example tidy --bin quorate-lab --bin quorate-kv --bin jobq";
     // In the workspace, other packages turn its features on.
     const NODE: &str = "check --package quorate-node";
     const PS: &str = "test --workspace --bins ps_follows -- --ignored";
@@ -107,6 +107,9 @@ fn processes() -> Result<Vec<Step>> {
         with_server("deployment", Script("deploy/check.sh"), "")
             .needs(DEPLOYMENT)
             .tier(Release),
+        Step::new("python", Script("xtask/python.sh"), "")
+            .needs(&[needs::VENV])
+            .tier(All),
         Step::new("packages", Script("crates/quorate/tests/packages.sh"), "").tier(Release),
         Step::new("s3", Script("crates/dev/s3-test/run.sh"), "")
             .needs(&[needs::SEAWEED, needs::NAMESPACES])
@@ -143,8 +146,8 @@ fn demos() -> [Step; 4] {
     steps.map(|step| step.tier(All))
 }
 
-/// The pages of `cargo xtask play` and of a cluster, in a browser.
-fn pages() -> Result<[Step; 3]> {
+/// The pages of `cargo xtask play`, of a cluster and of the service to copy, in a browser.
+fn pages() -> Result<[Step; 4]> {
     const NEEDS: &[needs::Need] = &[needs::CHROMIUM, needs::NODE, needs::NPM];
     const BUILD: &str = "page-programs";
     let page = |name, script, program| {
@@ -164,6 +167,9 @@ fn pages() -> Result<[Step; 3]> {
             "crates/quorate/tests/browser/run.sh",
             "examples/heal",
         )?,
+        Step::new("page-jobs", Script("crates/jobs/tests/browser/run.sh"), "")
+            .arg(target()?.join("debug/jobq"))
+            .after(PROGRAMS),
     ];
     Ok(steps.map(|step| step.needs(NEEDS).tier(Release)))
 }

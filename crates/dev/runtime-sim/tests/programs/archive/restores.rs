@@ -322,7 +322,7 @@ fn new_cluster_gets_the_versions_in_force_from_the_archive() {
     });
 }
 
-/// The recipe of the manual: the receiver says which items of the outbox it lacks.
+/// The receiver says which items of the outbox it lacks.
 async fn relay(cluster: &Cluster) -> Result {
     let sender = cluster.log::<List>("a").await?;
     let receiver = cluster.log::<List>("receiver").await?;
