@@ -76,9 +76,7 @@ fn lose_message(site: &mut Site) {
     let index = site.last("globex", "index");
     site.pay("acme", "globex", 7);
     site.until_credits_are(80, 98);
-    let status = site.run(1, "jobq status tenants/globex");
-    let mut logs = (1..=8).map(|number| format!("tenants.{number}of8"));
-    let log = logs.find(|log| status.contains(log)).unwrap();
+    let log = site.json("status tenants/globex")["logs"][0]["name"].take();
     site.run(1, &format!("jobq restore {log} --at {index}"));
     until("lost message", || site.json("show tenants")["lost"] == 1);
     assert_has(&site.follow("Messages are lost", 0, &[])[0], "1 message to");
