@@ -115,6 +115,8 @@ fn lose_disks(site: &mut Site) {
         credits("acme") == 72 && credits("globex") == 100
     });
     site.lose_disks(&[2, 3]);
+    site.start(2);
+    site.start(3);
     site.follow("Two of three disks are lost", 0, &[]);
     site.until_credits_are(72, 100);
 }
