@@ -10,5 +10,4 @@ python3 -m venv "$work"
 set -- crates/jobs benches/restate
 "$work/bin/ruff" format --no-cache --line-length 100 --exclude '*.md' --check "$@"
 "$work/bin/ruff" check --no-cache --line-length 100 --target-version py311 "$@"
-"$work/bin/mypy" --cache-dir "$work/cache" --strict crates/jobs
-"$work/bin/mypy" --cache-dir "$work/cache" benches/restate
+"$work/bin/mypy" --cache-dir "$work/cache" --strict "$@"

@@ -17,7 +17,9 @@ import sys
 import tempfile
 import time
 import urllib.request
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 IDS = (1, 2, 3)
 KEYS = 100_000
@@ -28,8 +30,12 @@ ADMINS = [f"127.0.0.1:{9000 + id}" for id in IDS]
 HANDLER_PORT = 9080
 PATHS = {"quorate": "/objects/counters/{}", "restate": "/counters/{}/add"}
 
+Options = argparse.Namespace
+Servers = list[subprocess.Popen[bytes]]
+Figures = dict[str, float]
 
-def enter_own_network():
+
+def enter_own_network() -> None:
     """Runs this script again with only loopback. No port is taken there, and Restate's look for a
     newer release reaches nobody."""
     if "QUORATE_BENCH_ALONE" not in os.environ:
@@ -40,7 +46,7 @@ def enter_own_network():
 
 
 @contextlib.contextmanager
-def running(*line, **options):
+def running(*line: object, **options: Any) -> Iterator[subprocess.Popen[bytes]]:
     with subprocess.Popen([str(word) for word in line], **options) as process:
         try:
             yield process
@@ -48,7 +54,7 @@ def running(*line, **options):
             process.kill()
 
 
-def post_once_ready(url, value):
+def post_once_ready(url: str, value: object) -> None:
     request = urllib.request.Request(
         url, json.dumps(value).encode(), {"Content-Type": "application/json"}
     )
@@ -56,14 +62,15 @@ def post_once_ready(url, value):
     deadline = time.monotonic() + 120
     while True:
         try:
-            return opener.open(request, timeout=40).read()
+            opener.open(request, timeout=40).read()
+            return
         except OSError:
             if time.monotonic() > deadline:
                 raise
             time.sleep(0.5)
 
 
-def start_quorate(options, folder, stack):
+def start_quorate(options: Options, folder: Path, stack: contextlib.ExitStack) -> Servers:
     seeds = ",".join(SEEDS)
     return [
         stack.enter_context(running(options.program, "host", id, folder / str(id), api, seeds))
@@ -71,7 +78,7 @@ def start_quorate(options, folder, stack):
     ]
 
 
-def start_restate(options, folder, stack):
+def start_restate(options: Options, folder: Path, stack: contextlib.ExitStack) -> Servers:
     modules = options.restate.resolve() / "node_modules"
     (program,) = modules.glob("@restatedev/restate-server-*/bin/restate-server")
     servers = []
@@ -104,31 +111,38 @@ def start_restate(options, folder, stack):
     return servers
 
 
-def processor_seconds(servers):
+def processor_seconds(servers: Servers) -> float:
     stats = (Path(f"/proc/{server.pid}/stat").read_text() for server in servers)
     fields = (stat.rpartition(")")[2].split() for stat in stats)
     return sum(int(field[11]) + int(field[12]) for field in fields) / os.sysconf("SC_CLK_TCK")
 
 
-def mebibytes(servers):
+def mebibytes(servers: Servers) -> float:
     pages = (int(Path(f"/proc/{server.pid}/statm").read_text().split()[1]) for server in servers)
     return statistics.mean(pages) * resource.getpagesize() / 2**20
 
 
-def call(options, system, servers, mode="plain", connections=CONNECTIONS):
+def call(
+    options: Options,
+    system: str,
+    servers: Servers,
+    mode: str = "plain",
+    connections: int = CONNECTIONS,
+) -> Figures:
     line = ["call", ",".join(APIS), PATHS[system], mode, connections, options.seconds, KEYS]
     before = processor_seconds(servers)
     output = subprocess.check_output(
         [options.program, *map(str, line)], timeout=options.seconds + 120
     )
-    figures = json.loads(output)
+    figures: Figures = json.loads(output)
     return figures | {"cpu": (processor_seconds(servers) - before) / figures["calls"] * 1e6}
 
 
-def measure_streams(options, servers, rate_before):
+def measure_streams(options: Options, servers: Servers, rate_before: float) -> Figures:
     """Measures between two runs without streams, so that a drift of the machine cancels out."""
     line = [options.program, "watch", ",".join(APIS), options.streams]
     with running(*line, stdout=subprocess.PIPE) as watcher:
+        assert watcher.stdout is not None
         watcher.stdout.readline()
         rate = call(options, "quorate", servers)["rate"]
         memory = mebibytes(servers)
@@ -145,7 +159,7 @@ def measure_streams(options, servers, rate_before):
     }
 
 
-def measure(options, system):
+def measure(options: Options, system: str) -> Figures:
     with contextlib.ExitStack() as stack:
         parent = os.environ.get("QUORATE_BENCH_DIR")
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=parent)))
@@ -170,7 +184,7 @@ def measure(options, system):
         return figures | streams
 
 
-def print_table(ours, theirs):
+def print_table(ours: list[Figures], theirs: list[Figures]) -> None:
     """Prints medians, and the ratio of Quorate to Restate with its range over the rounds."""
     print("| figure | Quorate | Restate | ratio |\n|---|---:|---:|---:|")
     for name in ours[0]:
@@ -184,7 +198,7 @@ def print_table(ours, theirs):
         print(f"| {' | '.join(cells)} |")
 
 
-def main():
+def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path, help="a build of the program `counters`")
     parser.add_argument("--restate", type=Path, help="folder with Restate's npm packages")
@@ -196,7 +210,7 @@ def main():
     enter_own_network()
     _, files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
-    results = {"quorate": [], "restate": []}
+    results: dict[str, list[Figures]] = {"quorate": [], "restate": []}
     systems = list(results) if options.restate else ["quorate"]
     for _ in range(options.rounds):
         for system in systems:

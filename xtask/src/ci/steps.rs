@@ -58,6 +58,7 @@ fn code(seed: u32) -> Vec<Step> {
     vec![
         Step::new("format", Cargo, "fmt --all --check").needs(&[needs::RUSTFMT]),
         Step::new("clippy", Cargo, &format!("{CLIPPY} {deny}")).needs(&[needs::CLIPPY]),
+        Step::new("python", Script("xtask/python.sh"), "").needs(&[needs::VENV]),
         Step::new("tests", Cargo, "test --no-fail-fast"),
         Step::new("fresh-tests", Cargo, "test --tests --no-fail-fast")
             .env("PROPTEST_RNG_SEED", &seed.to_string())
@@ -107,9 +108,6 @@ fn processes() -> Result<Vec<Step>> {
         with_server("deployment", Script("deploy/check.sh"), "")
             .needs(DEPLOYMENT)
             .tier(Release),
-        Step::new("python", Script("xtask/python.sh"), "")
-            .needs(&[needs::VENV])
-            .tier(All),
         Step::new("packages", Script("crates/quorate/tests/packages.sh"), "").tier(Release),
         Step::new("s3", Script("crates/dev/s3-test/run.sh"), "")
             .needs(&[needs::SEAWEED, needs::NAMESPACES])

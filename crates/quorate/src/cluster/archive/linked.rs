@@ -80,10 +80,11 @@ impl Cluster {
             let restore = Restore::log(&name).at(moment);
             logs.insert(name, self.histories_for(archive, &restore).await?);
         }
+        let sources = archive.sources().await?;
         let together = Together {
             moment,
             replaces: true,
-            is_saved: false,
+            is_saved: sources.iter().all(|source| source.inventory.is_saved),
         };
         let mut reports = self.restore_together(archive, logs, together).await?;
         self.until_all_are_archived(&mut reports).await;
