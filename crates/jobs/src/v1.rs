@@ -50,13 +50,13 @@ pub(crate) enum Command {
     Expire(u64),
 }
 
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
     Credits(u64),
     Job { id: u64, task: String },
 }
 
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Refusal {
     TooFewCredits,
     TaskTooLong,
