@@ -175,7 +175,7 @@ impl Site {
         changes: &[(&str, &str)],
     ) -> Vec<String> {
         self.followed.insert(section);
-        let text = sections().find(|text| text.starts_with(section)).unwrap();
+        let text = sections().find(|text| title(text) == section).unwrap();
         let mut lines = text
             .split("```console\n")
             .nth(block + 1)
@@ -202,7 +202,7 @@ impl Site {
     /// Checks that each section has run that has lines for the program with this name.
     pub(crate) fn assert_has_followed_all(&self, name: &str) {
         for text in sections().filter(|text| text.contains(&format!("$ {name} "))) {
-            let is_followed = self.followed.iter().any(|title| text.starts_with(title));
+            let is_followed = self.followed.contains(title(text));
             assert!(is_followed, "no test has followed: {text}");
         }
     }
@@ -261,6 +261,10 @@ impl Drop for Site {
 fn sections() -> impl Iterator<Item = &'static str> {
     let sections = PAGE.split("\n#");
     sections.map(|text| text.trim_start_matches(['#', ' ']))
+}
+
+fn title(section: &str) -> &str {
+    section.lines().next().unwrap()
 }
 
 pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
