@@ -1,4 +1,4 @@
-//! Opens what this service has stored at commit 6cd1a398.
+//! Opens what this service has stored with Quorate 0.2.0.
 //!
 //! One host began as the former release, and was upgraded, switched and killed. `wanted.json` has
 //! the state that it had last shown.
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use quorate_fixtures::namespaces;
 use serde_json::Value;
 
-const STORED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored-6cd1a398.tar.gz");
+const STORED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored-0.2.0.tar.gz");
 
 /// Process of a host. It is killed when this is dropped.
 struct Host(Child);
