@@ -33,6 +33,10 @@ const NODE_ON_RAFT: Names = &["quorate", "quorate-core", "quorate-node", "quorat
 const SIMULATED_RUNTIME: Names = &[
     "quorate", "quorate-core", "quorate-journal", "quorate-node", "quorate-placement", "quorate-sqlite", "quorate-transport",
 ];
+#[rustfmt::skip]
+const SWITCHED: Names = &[
+    "quorate-core", "quorate-raft", "quorate-paxos", "quorate-primary-backup", "quorate-replication",
+];
 /// Crates that nobody embeds.
 const TOOLS: Names = &[
     "quorate-benches",
@@ -67,16 +71,7 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         }
         // It knows the contract only, and is tested over real logs.
         "quorate-replication" => (CORE, PROTOCOLS_AND_KIT),
-        "quorate-switch" => (
-            &[
-                "quorate-core",
-                "quorate-raft",
-                "quorate-paxos",
-                "quorate-primary-backup",
-                "quorate-replication",
-            ],
-            &["quorate-replica"],
-        ),
+        "quorate-switch" => (SWITCHED, &["quorate-replica"]),
         // It decides for the node and for the simulator, so it knows no runtime. Its tests start real logs.
         "quorate-engine" => (
             &["quorate-core", "quorate-journal", "quorate-replica"],
