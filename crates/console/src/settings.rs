@@ -173,6 +173,18 @@ impl Settings {
         );
         config = set(config, self.budget_bytes, ClusterConfig::budget);
         config = set(config, &self.accept_build, ClusterConfig::accept_build);
+        config = self.add_access(config)?;
+        if let Some(place) = &self.archive {
+            let mut archive = store::create(place)?;
+            archive = set(archive, self.archive_keep, Archive::keep);
+            archive = set(archive, self.archive_every, Archive::upload_every);
+            config = config.archive(archive);
+        }
+        Ok(config)
+    }
+
+    /// Adds the settings that decide who may connect.
+    fn add_access(&self, mut config: ClusterConfig) -> Result<ClusterConfig> {
         // The config refuses a secret beside certificates, which only `--api` has a use for.
         let is_for_hosts = self.tls_cert.is_none() || self.api.is_none();
         let secret = self.secret.as_deref().filter(|_| is_for_hosts);
@@ -191,12 +203,6 @@ impl Settings {
                 key: key.clone(),
             };
             config = config.tls(files, authorities).map_err(invalid)?;
-        }
-        if let Some(place) = &self.archive {
-            let mut archive = store::create(place)?;
-            archive = set(archive, self.archive_keep, Archive::keep);
-            archive = set(archive, self.archive_every, Archive::upload_every);
-            config = config.archive(archive);
         }
         Ok(config)
     }

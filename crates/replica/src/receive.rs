@@ -5,7 +5,6 @@ use quorate_core::{Input, Instant, NodeId, ReplicatedLog, SenderInfo, StateMachi
 use super::concerns::Concerns;
 use super::event::{Clock, Effect, Effects};
 use super::read::question::Question;
-use super::snapshot::send_queue::Asked;
 use super::view::LogView;
 use super::{Replica, ReplicaMessage};
 
@@ -121,16 +120,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 snapshot,
                 offset,
                 length,
-            } => {
-                let asked = Asked {
-                    to: from,
-                    snapshot,
-                    offset,
-                    length: length.min(self.config.chunk_bytes),
-                    reads_joined,
-                };
-                self.on_chunk_request(now, asked, out);
-            }
+            } => self.on_chunk_request(now, (from, reads_joined), (snapshot, offset, length), out),
             ReplicaMessage::Chunk {
                 snapshot,
                 offset,

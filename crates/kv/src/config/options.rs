@@ -543,7 +543,7 @@ mod tests {
             }
             count += 1;
         }
-        assert_eq!(count, 49);
+        assert_eq!(count, 50);
     }
 
     #[test]

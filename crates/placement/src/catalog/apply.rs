@@ -149,10 +149,7 @@ impl Catalog {
             // Only the planner knows if the host still has a vote in the log of the catalog.
             Order::Host(id, HostState::Removed) => self.set_state(id, HostState::Leaving)?,
             Order::Host(id, state) => self.set_state(id, state)?,
-            Order::Remove(id) if self.state_of(id) == HostState::Leaving => {
-                self.set_state(id, HostState::Removed)?;
-            }
-            Order::Remove(id) => return Err(format!("host {id} is not leaving")),
+            Order::Remove(id) => self.remove_host(id)?,
             Order::Manage(is_managed) => self.is_managed = is_managed,
             Order::Voters(voters) => self.voters = check_count(voters)?,
             Order::Found {
@@ -364,6 +361,13 @@ impl Catalog {
         record.check()?;
         Arc::make_mut(host).record = record;
         Ok(())
+    }
+
+    fn remove_host(&mut self, id: NodeId) -> Checked {
+        if self.state_of(id) != HostState::Leaving {
+            return Err(format!("host {id} is not leaving"));
+        }
+        self.set_state(id, HostState::Removed)
     }
 
     fn set_state(&mut self, id: NodeId, state: HostState) -> Checked {

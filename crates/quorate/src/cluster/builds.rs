@@ -14,6 +14,7 @@ use quorate_node::embedded::copy::AnyNode;
 use quorate_node::embedded::files::Format;
 use quorate_node::runtime::lock;
 use quorate_node::runtime::tasks::{spawn, spawn_blocking};
+use quorate_placement::Settings;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
@@ -38,6 +39,11 @@ pub(super) struct AcceptedBuilds {
 }
 
 impl AcceptedBuilds {
+    pub(super) fn new(names: Vec<String>, settings: &Settings) -> Arc<Self> {
+        let release = settings.release.clone();
+        Arc::new(Self { names, release })
+    }
+
     /// Returns the name of this program for a kind, whose machine has this `version`. The next
     /// release has another one, so that a setting which is left over does not switch its check off.
     pub(super) fn name_of(&self, kind: &str, version: u16) -> String {

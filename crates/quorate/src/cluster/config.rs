@@ -28,7 +28,7 @@ use crate::remote::{ClientConfig, ClusterClient, ClusterMachine, PortConfig};
 const NO_ADDRESS: &str = "127.0.0.1:0";
 
 /// Task of the program, without its type.
-type Task = Box<dyn Fn(Cluster) -> BoxFuture<'static, ()> + Send + Sync>;
+pub(super) type Task = Box<dyn Fn(Cluster) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// Settings of a [`Cluster`](crate::Cluster). They are the same on all hosts, apart from the id, the
 /// zone and the addresses.

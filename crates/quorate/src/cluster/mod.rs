@@ -165,15 +165,12 @@ impl Cluster {
         let host = Host::start(config.host).await.map_err(access::reword)?;
         config::on_listening(&mut config.settings, host.address());
         let (id, record) = (config.settings.id, config.settings.record.clone());
-        let kinds = Arc::new(config.kinds);
+        let (kinds, tasks) = (Arc::new(config.kinds), config.tasks);
         let stops = or_stop(&host, prepare(&host).await).await?;
         let program = Typed {
             id,
             kinds: Arc::clone(&kinds),
-            accepted_builds: Arc::new(builds::AcceptedBuilds {
-                names: config.accepted_builds,
-                release: config.settings.release.clone(),
-            }),
+            accepted_builds: builds::AcceptedBuilds::new(config.accepted_builds, &config.settings),
             renewals: tokio::sync::Semaphore::new(builds::RENEWALS_MAX).into(),
             view_threads: Arc::default(),
             timing: config.timing,
@@ -226,12 +223,7 @@ impl Cluster {
             ended,
         };
         let ports = serve(service, listener, host, config.port);
-        let this = Self::launch(handle, driver, ports, stopping, end);
-        config
-            .tasks
-            .iter()
-            .for_each(|task| this.spawn_task(&**task));
-        Ok(this)
+        Ok(Self::launch(handle, driver, ports, stopping, end, &tasks))
     }
 
     /// Starts the tasks of a host.
@@ -241,6 +233,7 @@ impl Cluster {
         ports: impl Future<Output = ()> + Send + 'static,
         stopping: watch::Receiver<()>,
         end: watch::Sender<Option<ClusterEnd>>,
+        tasks: &[config::Task],
     ) -> Self {
         #[cfg(feature = "tls")]
         spawn(certificates::watch(
@@ -254,6 +247,9 @@ impl Cluster {
         spawn(this.stop_after(running, end));
         this.spawn_task(&|host| Box::pin(host.switch_when_due()));
         spawn(this.erase_when_ordered());
+        for task in tasks {
+            this.spawn_task(&**task);
+        }
         this
     }
 

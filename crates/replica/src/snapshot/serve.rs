@@ -79,7 +79,20 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Queues a chunk that another member asks for.
-    pub(crate) fn on_chunk_request(&mut self, now: Instant, asked: Asked, out: &mut Effects<L, S>) {
+    pub(crate) fn on_chunk_request(
+        &mut self,
+        now: Instant,
+        (to, reads_joined): (NodeId, bool),
+        (snapshot, offset, length): (SnapshotMeta, u64, u32),
+        out: &mut Effects<L, S>,
+    ) {
+        let asked = Asked {
+            to,
+            snapshot,
+            offset,
+            length: length.min(self.config.chunk_bytes),
+            reads_joined,
+        };
         if is_question(asked.snapshot) {
             return self.on_missing_question(now, &asked, out);
         }

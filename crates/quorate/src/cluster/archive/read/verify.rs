@@ -140,11 +140,7 @@ async fn verify(
     if !faults.is_empty() {
         // The cluster may have deleted expired objects meanwhile.
         let later = History::list(batch.archive, folder, listed, packed).await?;
-        let first = later.chain.0.iter().chain(&later.incomplete);
-        let first = first.map(Object::start).min().unwrap_or_default();
-        // Some expired objects may also have outlived their deletion.
-        let needed = later.chain.base_at(before(wall_time(), keep));
-        let oldest = first.max(needed.map_or_default(|base| base.last));
+        let oldest = oldest_needed(&later, keep);
         faults.retain(|(at, _)| at.position >= oldest.position);
         // The deletion of a whole log begins with its description.
         let description = Description::path(&later.folder);
@@ -157,6 +153,15 @@ async fn verify(
     }
     let faults: Vec<_> = faults.into_iter().map(|(_, why)| why).collect();
     Err(Histories(vec![history]).unavailable(list(&faults, ", and ")))
+}
+
+/// Returns the earliest entry that a restore may still ask for.
+fn oldest_needed(history: &History, keep: Duration) -> Point {
+    let first = history.chain.0.iter().chain(&history.incomplete);
+    let first = first.map(Object::start).min().unwrap_or_default();
+    // Some expired objects may also have outlived their deletion.
+    let needed = history.chain.base_at(before(wall_time(), keep));
+    first.max(needed.map_or_default(|base| base.last))
 }
 
 /// Returns the report of a log, with the notes on its end.
