@@ -63,7 +63,7 @@ pub(crate) struct Code {
     pub(crate) check_command: fn(&[u8]) -> Result<(), String>,
     pub(crate) check_state: fn(&[u8]) -> Result<(), Fault>,
     /// Returns the reply, which is empty for a message.
-    pub(crate) apply: fn(Run<'_>) -> Result<Vec<u8>, Fault>,
+    pub(crate) apply: fn(&mut Run<'_>) -> Result<Vec<u8>, Fault>,
     pub(crate) query: Query,
 }
 
@@ -152,7 +152,7 @@ pub(crate) fn decode<O: Object>(state: Option<&[u8]>) -> Result<O, Fault> {
     })
 }
 
-fn apply<O: Object>(run: Run<'_>) -> Result<Vec<u8>, Fault> {
+fn apply<O: Object>(run: &mut Run<'_>) -> Result<Vec<u8>, Fault> {
     let command = values::decode(run.command).map_err(Failure::Unfit)?;
     let mut object = decode::<O>(run.before)?;
     let reply = object.apply(&mut Context::new(run.facts, run.actions), command);

@@ -1,6 +1,7 @@
 //! The entries of a log, its queries, and their results. `FORMAT.md` describes their bytes.
 //!
 //! postcard stores the order of fields and variants, so new ones go to the end.
+#![allow(clippy::ref_option_ref, reason = "serde derives it for optional bytes")]
 
 use std::collections::BTreeMap;
 

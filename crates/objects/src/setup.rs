@@ -149,7 +149,7 @@ impl Objects {
         Error: fmt::Display,
     {
         let handler: Handler = Arc::new(move |due| {
-            let handled = values::decode(&due.effect).map(|effect| {
+            let attempt = values::decode(&due.effect).map(|effect| {
                 handler(DueEffect {
                     effect,
                     id: due.id,
@@ -159,8 +159,8 @@ impl Objects {
                 })
             });
             Box::pin(async move {
-                let handled = handled.map_err(|why| format!("its type cannot read it: {why}"))?;
-                handled.await.map_err(|error| error.to_string())
+                let attempt = attempt.map_err(|why| format!("its type cannot read it: {why}"))?;
+                attempt.await.map_err(|error| error.to_string())
             })
         });
         self.handlers.insert(E::NAME, handler);
@@ -194,9 +194,9 @@ impl Objects {
             config = (added.add_machine)(config, settings)
                 .task(move |host| added.clone().create_logs(host))
                 .task(move |host| {
-                    let led = lead(host, Arc::clone(&duty));
+                    let leading = lead(host, Arc::clone(&duty));
                     async move {
-                        if let Err(error) = led.await {
+                        if let Err(error) = leading.await {
                             tracing::error!(%error, "this host delivers no messages");
                         }
                     }

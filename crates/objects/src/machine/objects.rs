@@ -85,7 +85,7 @@ impl Machine {
             .transpose()?
             .unzip();
         let before = before.as_deref();
-        let reply = (code.apply)(Run {
+        let reply = (code.apply)(&mut Run {
             facts,
             before,
             command,

@@ -178,7 +178,9 @@ impl Store {
         row.clear();
         row.reserve_exact(hash.len() + parts.iter().map(|part| part.len()).sum::<usize>());
         row.extend_from_slice(hash);
-        parts.iter().for_each(|part| row.extend_from_slice(part));
+        for part in parts {
+            row.extend_from_slice(part);
+        }
         let change = entry.get();
         self.totals
             .replace(former, Totals::of(entry.key(), &change.row));
@@ -239,22 +241,19 @@ impl Store {
 fn commit(
     database: &Database,
     changes: impl IntoIterator<Item = (RowKey, Change)>,
-) -> Result<(), Box<redb::Error>> {
-    fn failed(error: impl Into<redb::Error>) -> Box<redb::Error> {
-        Box::new(error.into())
-    }
-    let transaction = database.begin_write().map_err(failed)?;
-    let mut table = transaction.open_table(TABLE).map_err(failed)?;
+) -> Result<(), redb::Error> {
+    let transaction = database.begin_write()?;
+    let mut table = transaction.open_table(TABLE)?;
     for (key, change) in changes {
         if change.row.is_empty() {
-            table.remove(key.as_slice()).map_err(failed)?;
+            table.remove(key.as_slice())?;
         } else {
             let row = change.row.as_slice();
-            table.insert(key.as_slice(), row).map_err(failed)?;
+            table.insert(key.as_slice(), row)?;
         }
     }
     drop(table);
-    transaction.commit().map_err(failed)
+    Ok(transaction.commit()?)
 }
 
 impl Deref for Store {

@@ -112,7 +112,7 @@ impl Rows {
         let mut stored = next_in_file()?;
         loop {
             let order = match (changes.peek(), &stored) {
-                (Some((changed, _)), Some((key, _))) => changed.as_slice().cmp(key.value()),
+                (Some((newer, _)), Some((key, _))) => newer.as_slice().cmp(key.value()),
                 (Some(_), None) => Ordering::Less,
                 (None, _) => Ordering::Greater,
             };

@@ -83,7 +83,7 @@ fn a_full_queue_refuses_only_the_calls_that_add_to_it() {
 
 #[test]
 fn a_vacuum_erases_a_deleted_object_and_its_replies_but_no_idempotency_key() -> io::Result<()> {
-    let mut log = Log::made::<Diary>(1 << 10, |place| place.open())?;
+    let mut log = Log::made::<Diary>(1 << 10, open)?;
     let has_secret = |log: &Log| {
         let file = std::fs::read(log.machine.store.folder().join("objects.redb"))?;
         io::Result::Ok(file.windows(6).any(|bytes| bytes == b"secret"))

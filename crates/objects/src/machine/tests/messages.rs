@@ -89,13 +89,13 @@ fn neither_a_delivery_nor_a_removal_precedes_its_cause_in_log_time() {
 
 #[test]
 fn a_message_that_fails_is_set_aside_and_can_be_repeated() {
-    let long = "x".repeat(600);
-    let mut log = sender(&[&long, &long, "short"]);
+    let wide = "x".repeat(600);
+    let mut log = sender(&[&wide, &wide, "short"]);
     log.call("ada", &send("bob", Command::Panic));
     for entry in log.queue() {
         assert!(matches!(log.apply_bytes(&entry), Reply::Delivered(_)));
     }
-    assert_eq!(log.lines("bob"), format!("{long} short"));
+    assert_eq!(log.lines("bob"), format!("{wide} short"));
     let Answer::SetAside(aside) = log.machine.answer(Query::SetAside(Id::default())) else {
         panic!("no list");
     };
@@ -121,7 +121,7 @@ fn a_message_that_fails_is_set_aside_and_can_be_repeated() {
             Reply::Done(is_there)
         );
     }
-    assert_eq!(log.lines("bob"), long);
+    assert_eq!(log.lines("bob"), wide);
     assert_eq!(log.counts().set_aside, 0);
 }
 
@@ -133,9 +133,9 @@ fn a_restore_of_one_side_is_counted_and_stops_no_queue() -> io::Result<()> {
     sender.call("ada", &send("bob", write("three")));
     let queue = sender.queue();
     let mut receiver = Log::new();
-    queue
-        .iter()
-        .for_each(|entry| _ = receiver.apply_bytes(entry));
+    for entry in &queue {
+        receiver.apply_bytes(entry);
+    }
 
     restored.at.position = Position(1 << 36);
     restored.call("ada", &send("bob", write("anew")));

@@ -112,9 +112,13 @@ struct Log {
     folder: TempDir,
 }
 
+fn open(place: Place<'_>) -> io::Result<Machine> {
+    place.open()
+}
+
 impl Log {
     fn new() -> Self {
-        Self::made::<Diary>(1 << 20, |place| place.open()).expect("it opens")
+        Self::made::<Diary>(1 << 20, open).expect("it opens")
     }
 
     fn made<O: Object>(
