@@ -99,7 +99,7 @@ async fn the_bank_keeps_its_sum_while_its_hosts_are_killed() {
     let mut config = ClusterClient::config(&hosts.for_clients);
     config.timeouts.deadline = Duration::from_secs(60);
     let client = ClusterClient::connect_with(config).await.unwrap();
-    let bank = Bank {
+    let bank: Bank = Bank {
         wallets: Collection::remote(&client),
         tills: Collection::remote(&client),
     };

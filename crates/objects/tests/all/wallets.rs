@@ -287,12 +287,12 @@ pub(crate) fn draw_order(
 
 /// The collections of the bank, for a caller of the first release.
 #[derive(Clone)]
-pub(crate) struct Bank {
-    pub(crate) wallets: Collection<Wallet<First>>,
-    pub(crate) tills: Collection<Till<First>>,
+pub(crate) struct Bank<R: Release = First> {
+    pub(crate) wallets: Collection<Wallet<R>>,
+    pub(crate) tills: Collection<Till<R>>,
 }
 
-impl Bank {
+impl<R: Release> Bank<R> {
     pub(crate) async fn open_wallets(&self) -> Result<(), ObjectError> {
         let open = async |number| self.wallets.key(&key(number)).execute(&Command::Open).await;
         for first in (0..WALLETS).step_by(100) {

@@ -58,7 +58,9 @@ impl<'a> Scene<'a> {
         let archive = Archive::new(Arc::new(store)).upload_every(SECOND);
         let customers = Rc::new(Customers::default());
         world.start(3, program::<First>(&customers, &archive));
-        world.on(1, async |host| Ok(bank_on(&host).open_wallets().await?));
+        world.on(1, async |host| {
+            Ok(bank_on::<First>(&host).open_wallets().await?)
+        });
         let client = customers.start(world);
         Self {
             world,
@@ -79,7 +81,7 @@ impl<'a> Scene<'a> {
         let first = self.world.random(3) as usize;
         self.world.on(1, async move |host| {
             let policies = ["raft", "paxos", "primary-backup"].into_iter().cycle();
-            let names = bank_on(&host).wallets.log_names();
+            let names = bank_on::<First>(&host).wallets.log_names();
             for (name, policy) in names.iter().zip(policies.skip(first)) {
                 host.set_policy(name, policy.parse()?).await?;
             }
@@ -142,8 +144,8 @@ impl<'a> Scene<'a> {
         at_risk
     }
 
-    fn end(self) -> u64 {
-        self.customers.end(self.world)
+    fn end<R: Release>(self) -> u64 {
+        self.customers.end::<R>(self.world)
     }
 }
 
@@ -153,7 +155,7 @@ fn faults_and_protocols(world: &mut Simulation) {
     scene.change_protocols();
     scene.world.random_faults(15 * SECOND);
     scene.serve(20);
-    scene.end();
+    scene.end::<First>();
 }
 
 fn new_version_and_lost_disks(world: &mut Simulation) {
@@ -164,7 +166,7 @@ fn new_version_and_lost_disks(world: &mut Simulation) {
     scene.world.random_faults(5 * SECOND);
     let at_risk = scene.lose_all_disks();
     scene.serve(50);
-    assert!(scene.end() <= at_risk);
+    assert!(scene.end::<Second>() <= at_risk);
 }
 
 /// The second restore takes back the first, which has gone too far.
@@ -181,7 +183,7 @@ fn restores_under_load(world: &mut Simulation) {
     scene.restore_linked(moment);
     let ended = scene.customers.applied();
     scene.serve(50);
-    let taken_back = scene.end();
+    let taken_back = scene.end::<First>();
     assert!((began - after..=ended - before).contains(&taken_back));
 }
 
@@ -197,7 +199,7 @@ fn clocks_that_differ(world: &mut Simulation) {
         scene.world.wait(5 * SECOND);
     }
     scene.serve(20);
-    scene.end();
+    scene.end::<First>();
 }
 
 #[test]

@@ -13,7 +13,7 @@ use quorate_objects::{Collection, DueEffect, Id};
 use tokio::time::sleep;
 
 use super::SECOND;
-use super::wallets::{Action, Bank, Books, Command, Receipt, draw_order, key};
+use super::wallets::{Action, Bank, Books, Command, Receipt, Release, draw_order, key};
 
 const CUSTOMERS: u8 = 4;
 
@@ -51,7 +51,7 @@ pub(super) struct Customers {
     watched: RefCell<Books>,
 }
 
-pub(super) fn bank_on(host: &Cluster) -> Bank {
+pub(super) fn bank_on<R: Release>(host: &Cluster) -> Bank<R> {
     Bank {
         wallets: Collection::new(host),
         tills: Collection::new(host),
@@ -133,13 +133,13 @@ impl Customers {
         }
     }
 
-    /// Ends the orders, and checks the bank and the health. Returns the number of the acknowledged
-    /// orders that a restore has taken back.
-    pub(super) fn end(&self, world: &mut Simulation) -> u64 {
+    /// Ends the orders, and checks the bank and the health on hosts with the release `R`. Returns
+    /// the number of the acknowledged orders that a restore has taken back.
+    pub(super) fn end<R: Release>(&self, world: &mut Simulation) -> u64 {
         self.has_ended.set(true);
         world.wait_until("all orders have ended", || self.active.get() == 0);
         let (orders, books) = world.on(2, async |cluster| {
-            let bank = bank_on(&cluster);
+            let bank = bank_on::<R>(&cluster);
             for _ in 0..200 {
                 if bank.is_quiet().await? {
                     let books = bank.wallets.key(&key(0)).query(&()).await?.reply;
