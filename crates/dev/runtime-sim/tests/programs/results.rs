@@ -551,12 +551,8 @@ fn a_quiet_log_notes_the_digest_of_a_larger_state() {
     });
 }
 
-#[test]
-#[cfg_attr(
-    not(tokio_unstable),
-    ignore = "long: `cargo xtask ci` runs it optimised"
-)]
-fn a_new_version_without_the_former_one_serves_nobody() {
+/// Gives host 2 a new version that lacks the former one, and checks its `advice`.
+fn forget_the_former_version(has_snapshot: bool, advice: &str) {
     #[derive(Clone, Default, Serialize, Deserialize)]
     struct Next(Account);
 
@@ -578,24 +574,53 @@ fn a_new_version_without_the_former_one_serves_nobody() {
         fn query(&self, (): ()) {}
     }
 
+    async fn either(host: SimulatedHost) -> Outcome {
+        if host.id() != 2 || EDITS.get()[1] == Edit::None {
+            return program::<true>(host).await;
+        }
+        let configure = |config: ClusterConfig| config.machine("account", Next::default);
+        host.start(configure).await?;
+        Ok(())
+    }
+
     simulate([0], |world| {
         world.expect_differences();
-        begin(world, 3, "raft");
-        world.update(2, async |host| {
-            if EDITS.get()[1] == Edit::None {
-                return program::<true>(host).await;
-            }
-            let configure = |config: ClusterConfig| config.machine("account", Next::default);
-            host.start(configure).await?;
-            Ok(())
-        });
+        EDITS.set([Edit::None; 3]);
+        world.use_usual_sizes();
+        world.start(3, either);
+        create::<true>(world, "raft");
+        pay(world, 1, 500);
+        pay(world, 1, 7);
+        world.wait(SECOND * 2);
+        if has_snapshot {
+            // A clean stop takes one.
+            world.update(2, either);
+        }
         install(world, &[2], Edit::Effect);
-        await_health(world, 2, "go back to the former program");
+        await_health(world, 2, advice);
         assert!(!is_ready(world, 2));
         install(world, &[2], Edit::None);
         world.settle();
         assert_eq!(sum(world, 2), Some(507));
     });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_new_version_without_the_former_one_serves_no_replayed_command() {
+    forget_the_former_version(false, "go back to the former program");
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_new_version_without_the_former_one_serves_no_snapshot() {
+    forget_the_former_version(true, "register that one with `after`");
 }
 
 /// Checks that one host's other reply is noticed, and that its copy is repaired.
