@@ -39,7 +39,7 @@ impl Default for Limits {
     }
 }
 
-/// What is left of the limits.
+/// The unused part of each limit.
 pub(crate) struct Capacity {
     limits: Limits,
     bytes: Semaphore,

@@ -1,4 +1,4 @@
-//! What a request is for.
+//! The object, list or log that a request names.
 
 use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::request::Parts;

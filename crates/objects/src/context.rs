@@ -1,4 +1,4 @@
-//! What a command knows, and what it can do beyond its own object.
+//! The context of a command: its key, time and sender, and its messages, timers and effects.
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -1,4 +1,4 @@
-//! Millions of small replicated state machines, each under a key, with messages that arrive once.
+//! Small replicated state machines, each under a key, with messages that arrive once.
 //!
 //! An [`Object`] begins with its first command, runs one command at a time, and costs only disk
 //! while it sleeps. Its `apply` can [send](Context::send) commands to other objects, set timers, and

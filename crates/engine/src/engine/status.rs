@@ -133,7 +133,7 @@ pub struct CopyStatus {
 /// Finding that a program adds to the health of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProgramFinding {
-    /// What has happened, as the rest of a sentence about the log.
+    /// Description of the event, as the rest of a sentence about the log.
     pub what: String,
     /// The next step of an operator, as a command without a full stop.
     pub next_step: String,

@@ -60,7 +60,7 @@ pub struct Port {
     pub(crate) peer_timeout: Duration,
 }
 
-/// What the connections of a port share.
+/// State that the connections of a port share.
 struct Server {
     router: TowerToHyperService<Router>,
     guard: Guard,

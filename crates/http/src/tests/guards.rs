@@ -1,4 +1,4 @@
-//! Who may call.
+//! Tests of the checks of origin, host name and token.
 
 use std::io::{ErrorKind, Write};
 

@@ -19,7 +19,7 @@ use crate::names::Id;
 pub(super) const STUCK_AFTER: Duration = Duration::from_secs(10);
 pub(super) const WAITS_FOR_TIME: &str = "the log times of both logs differ";
 
-/// What a courier knows about one receiver.
+/// State of the delivery to one receiving log.
 #[derive(Default)]
 pub(super) struct Lane {
     receiver: Option<(Kind, Log)>,

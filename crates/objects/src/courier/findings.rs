@@ -1,4 +1,4 @@
-//! What the health says about a log of objects.
+//! Findings of the health about a log of objects.
 
 use quorate::ProgramFinding;
 
