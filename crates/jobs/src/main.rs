@@ -3,6 +3,8 @@
 #[cfg(all(test, feature = "simulation"))]
 mod simulated;
 mod tenant;
+#[cfg(test)]
+mod unchanged;
 mod v1;
 
 use std::io::{self, Write};

@@ -50,6 +50,19 @@ pub enum ObjectError {
         /// Sentence with the cause.
         why: String,
     },
+    /// An erasure has had to keep data of deleted objects.
+    #[error(
+        "all is erased but what still waits for keys without an object (effects: {effects}, \
+         messages that are set aside: {set_aside}): let the effects succeed, discard the messages, \
+         and erase again"
+    )]
+    #[non_exhaustive]
+    NotErased {
+        /// Number of their effects that no handler has carried out yet.
+        effects: u64,
+        /// Number of the messages to them that are [set aside](crate::Collection::set_aside).
+        set_aside: u64,
+    },
     /// The cluster has no such collection.
     #[error("the cluster has no collection {0:?}: add it to the `Objects` of all hosts")]
     NoCollection(&'static str),
@@ -67,7 +80,9 @@ impl ObjectError {
     /// Returns its kind.
     pub const fn kind(&self) -> ErrorKind {
         match self {
-            Self::Panicked(_) | Self::Invalid(_) | Self::KeyReused => ErrorKind::Refused,
+            Self::Panicked(_) | Self::Invalid(_) | Self::KeyReused | Self::NotErased { .. } => {
+                ErrorKind::Refused
+            }
             Self::TooLarge { .. } => ErrorKind::TooLarge,
             Self::Version(_) => ErrorKind::Version,
             Self::Encoding(_) | Self::NoReply { .. } => ErrorKind::Encoding,

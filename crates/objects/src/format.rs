@@ -268,6 +268,7 @@ pub enum Query {
     Link(String),
     /// Converts some objects to this version on trial, from this key on.
     TryConversion(u16, String),
+    Leftovers,
 }
 
 /// Answer to a [`Query`].
@@ -289,6 +290,8 @@ pub enum Answer {
     Link(Link),
     /// The key with which the trial goes on.
     Tried(Option<String>),
+    /// Numbers of the effects, and of the messages that are set aside, whose objects are deleted.
+    Leftovers(u64, u64),
 }
 
 /// A key in a collection.

@@ -24,6 +24,7 @@ mod names;
 mod object;
 mod setup;
 mod store;
+mod unchanged;
 mod values;
 
 pub use self::client::logged::{Action, LoggedCommand};
@@ -39,6 +40,7 @@ pub use self::machine::ObjectLog;
 pub use self::names::Id;
 pub use self::object::{Effect, Former, Object};
 pub use self::setup::{DueEffect, Objects};
+pub use self::unchanged::assert_unchanged;
 
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/library/objects.md")]

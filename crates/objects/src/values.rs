@@ -50,7 +50,7 @@ pub(crate) fn cbor_in(bytes: &[u8]) -> &[u8] {
     bytes.get(HASH_BYTES + MARKER_BYTES..).unwrap_or_default()
 }
 
-fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     ciborium::from_reader(cbor_in(bytes)).map_err(|error| match error {
         ciborium::de::Error::Semantic(_, cause) => cause,
         other => other.to_string(),

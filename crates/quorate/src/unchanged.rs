@@ -13,7 +13,7 @@ use quorate_core::parts::check_record;
 
 /// First lines of a new file.
 const HEADING: &str = "\
-# Commands and their results, as `quorate::assert_unchanged` has recorded them.
+# Commands and their results, as `assert_unchanged` has recorded them.
 # Keep this file in version control. Do not edit it, and never delete it to make the test pass.
 ";
 
@@ -49,19 +49,27 @@ pub fn assert_unchanged<S: TypedStateMachine>(
     commands: &[S::Command],
 ) {
     assert!(!commands.is_empty(), "list at least one command");
-    let is_ci = env::var_os("CI").is_some_and(|ci| !ci.is_empty() && ci != "0" && ci != "false");
     for version in empty.version_in_force()..=S::VERSION {
-        let mut file = path.as_ref().as_os_str().to_owned();
-        file.push(format!(".v{version}.txt"));
-        let file = PathBuf::from(file);
         let check = |record: &str| check_record(record, empty, version, commands);
-        if let Err(why) = check_file(&file, is_ci, &check) {
-            panic!("{}: {why}", file.display());
-        }
+        assert_record(path.as_ref(), version, &check);
     }
 }
 
-/// Passes the record in `file` to `check`, and appends the text that this returns.
+/// Passes the record of a `version` to `check`, and appends the text that this returns.
+///
+/// # Panics
+/// As [`assert_unchanged`].
+#[track_caller]
+pub fn assert_record(path: &Path, version: u16, check: &dyn Fn(&str) -> Result<String, String>) {
+    let is_ci = env::var_os("CI").is_some_and(|ci| !ci.is_empty() && ci != "0" && ci != "false");
+    let mut file = path.as_os_str().to_owned();
+    file.push(format!(".v{version}.txt"));
+    let file = PathBuf::from(file);
+    if let Err(why) = check_file(&file, is_ci, check) {
+        panic!("{}: {why}", file.display());
+    }
+}
+
 fn check_file(
     file: &Path,
     is_ci: bool,

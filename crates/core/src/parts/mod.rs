@@ -49,5 +49,5 @@ pub use crate::typed::crossing::{Crossable, cross};
 pub use crate::typed::encoding::{marked_cbor, switch_to};
 pub use crate::typed::hashed::{StoresHashes, has_hash, strip_hash, without_hash};
 pub use crate::typed::named::{insert_version, split_version, value_for, with_version};
-pub use crate::typed::record::check_record;
+pub use crate::typed::record::{Recorded, check_record, check_steps, compare_recorded};
 pub use crate::typed::{exact_hash_of, hash_of, loose_hash_of};

@@ -1,7 +1,7 @@
 //! Record of commands and their results, against which a test checks later sources of a machine.
 //!
-//! A record is text, with four lines for each command. Three show the command, its reply and the
-//! state after it, for people and for messages. The fourth has their bytes as a cluster stores them.
+//! A record is text. For each command, some lines show it and its results, for people and for
+//! messages. A last line has their bytes as a cluster stores them.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -20,17 +20,28 @@ use crate::{ApplyContext, Position, SnapshotSource, StateMachine, Timestamp};
 
 /// Log time at index zero. Each entry comes a second after the one before it.
 const BEGINNING: Timestamp = Timestamp(1_700_000_000_000);
-/// Labels of the values of a step.
+/// Labels of the values of a typed machine's step.
 const LABELS: [&str; 3] = ["command", "reply", "state"];
 
 /// A value of a step.
-struct Recorded {
-    text: String,
-    bytes: Vec<u8>,
+#[derive(Debug, PartialEq, Eq)]
+pub struct Recorded {
+    /// The value for people and for messages.
+    pub text: String,
+    /// The value as a cluster stores it. It must not be empty.
+    pub bytes: Vec<u8>,
 }
 
-/// A command, its reply, and the state after it.
-type Step = [Recorded; 3];
+impl Recorded {
+    /// Returns the record of `value`, which a cluster stores as `bytes`.
+    pub fn new<V: Serialize>(value: &V, bytes: Vec<u8>) -> Self {
+        let text = show(value);
+        Self { text, bytes }
+    }
+}
+
+/// A command, and its results.
+type Step<const N: usize> = [Recorded; N];
 
 /// Applies those `commands` that `version` knows to `empty`, and compares each step with `record`.
 /// Returns the text to append to it, for the commands behind its last one.
@@ -43,27 +54,43 @@ pub fn check_record<T: TypedStateMachine>(
     version: u16,
     commands: &[T::Command],
 ) -> Result<String, String> {
-    let recorded = parse(record).ok_or("the file is damaged: take it from version control")?;
     let known = commands.iter().filter(|one| T::version_of(one) <= version);
-    let listed = known.clone().count();
+    let mut machine = empty.clone();
+    if machine.version_in_force() < version {
+        machine.apply_switch(context(1), version);
+    }
+    let run = |at, command: &T::Command| run(&mut machine, at, command);
+    check_steps(record, LABELS, known, run, compare_steps::<T>)
+}
+
+/// Does the same for any kind of machine. `run` gives the values with these `labels`, and `compare`
+/// gets the recorded ones first.
+///
+/// # Errors
+/// The first difference, in words.
+pub fn check_steps<'a, C: Serialize + 'a, const N: usize>(
+    record: &str,
+    labels: [&str; N],
+    commands: impl Iterator<Item = &'a C> + Clone,
+    mut run: impl FnMut(ApplyContext, &C) -> Result<Step<N>, String>,
+    compare: impl Fn(&Step<N>, &Step<N>) -> Result<(), String>,
+) -> Result<String, String> {
+    let recorded = parse(record, labels);
+    let recorded = recorded.ok_or("the file is damaged: take it from version control")?;
+    let listed = commands.clone().count();
     if listed < recorded.len() {
         let count = recorded.len();
         return Err(format!(
             "the file has {count} commands, and the test lists only {listed}"
         ));
     }
-    let mut machine = empty.clone();
-    if machine.version_in_force() < version {
-        machine.apply_switch(context(1), version);
-    }
     let mut additions = String::new();
-    for (index, command) in known.enumerate() {
-        let at = context(index as u64 + 2);
+    for (index, command) in commands.enumerate() {
         let named = |why| format!("command {}, {}: {why}", index + 1, show(command));
-        let step = run(&mut machine, at, command).map_err(named)?;
+        let step = run(context(index as u64 + 2), command).map_err(named)?;
         match recorded.get(index) {
-            Some(former) => compare_steps::<T>(former, &step).map_err(named)?,
-            None => append(&step, &mut additions),
+            Some(former) => compare(former, &step).map_err(named)?,
+            None => append(labels, &step, &mut additions),
         }
     }
     Ok(additions)
@@ -81,7 +108,7 @@ fn run<T: TypedStateMachine>(
     machine: &mut T,
     at: ApplyContext,
     command: &T::Command,
-) -> Result<Step, String> {
+) -> Result<Step<3>, String> {
     let mut bytes: [Vec<u8>; 3] = Default::default();
     let [of_command, of_reply, of_state] = &mut bytes;
     let written = T::ENCODING.write_hashed(command, of_command);
@@ -93,16 +120,15 @@ fn run<T: TypedStateMachine>(
     snapshot.add_hash();
     snapshot.prepare().map_err(|error| error.to_string())?;
     of_state.extend(iter::from_fn(|| snapshot.next_chunk(usize::MAX)).flatten());
-    let recorded = |text, bytes| Recorded { text, bytes };
     let [of_command, of_reply, of_state] = bytes;
     Ok([
-        recorded(show(command), of_command),
-        recorded(show(&reply), of_reply),
-        recorded(show(&*machine), of_state),
+        Recorded::new(command, of_command),
+        Recorded::new(&reply, of_reply),
+        Recorded::new(&*machine, of_state),
     ])
 }
 
-fn compare_steps<T: TypedStateMachine>(former: &Step, present: &Step) -> Result<(), String> {
+fn compare_steps<T: TypedStateMachine>(former: &Step<3>, present: &Step<3>) -> Result<(), String> {
     fn decode<V: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<V, String> {
         Encoding::decode(bytes).map_err(|error| error.to_string())
     }
@@ -110,14 +136,17 @@ fn compare_steps<T: TypedStateMachine>(former: &Step, present: &Step) -> Result<
         let mut chunks = iter::once(Bytes::copy_from_slice(bytes));
         T::restore(&mut chunks).map_err(|why| String::from(why.0))
     };
-    compare(LABELS[0], &former[0], &present[0], decode::<T::Command>)?;
-    compare(LABELS[1], &former[1], &present[1], decode::<T::Reply>)?;
-    compare(LABELS[2], &former[2], &present[2], restore)
+    compare_recorded(LABELS[0], &former[0], &present[0], decode::<T::Command>)?;
+    compare_recorded(LABELS[1], &former[1], &present[1], decode::<T::Reply>)?;
+    compare_recorded(LABELS[2], &former[2], &present[2], restore)
 }
 
 /// Compares two values as this program reads them. Their bytes may rightly differ, for example by
 /// the encoding, by a command's new field in CBOR, or by the order of a hash table.
-fn compare<V: Serialize>(
+///
+/// # Errors
+/// The difference, in words.
+pub fn compare_recorded<V: Serialize>(
     label: &str,
     former: &Recorded,
     present: &Recorded,
@@ -143,9 +172,9 @@ fn compare<V: Serialize>(
     })
 }
 
-fn append(step: &Step, record: &mut String) {
+fn append<const N: usize>(labels: [&str; N], step: &Step<N>, record: &mut String) {
     // Writing to a string does not fail.
-    for (label, value) in LABELS.iter().zip(step) {
+    for (label, value) in labels.iter().zip(step) {
         let _ = write!(record, "\n{label:7} {}", value.text);
     }
     record.push_str("\nbytes  ");
@@ -158,23 +187,20 @@ fn append(step: &Step, record: &mut String) {
     record.push('\n');
 }
 
-fn parse(record: &str) -> Option<Vec<Step>> {
+fn parse<const N: usize>(record: &str, labels: [&str; N]) -> Option<Vec<Step<N>>> {
     let is_content = |line: &&str| !line.trim().is_empty() && !line.starts_with('#');
     let lines: Vec<_> = record.lines().filter(is_content).collect();
-    let (steps, []) = lines.as_chunks::<4>() else {
-        return None;
-    };
-    let parse_step = |lines: &[&str; 4]| {
-        let mut all_bytes = lines[3].strip_prefix("bytes")?.split_whitespace();
-        let mut value = |place: usize| {
+    let parse_step = |lines: &[&str]| {
+        let mut all_bytes = lines.get(N)?.strip_prefix("bytes")?.split_whitespace();
+        let values = lines.iter().zip(labels).map(|(line, label)| {
             Some(Recorded {
-                text: lines[place].strip_prefix(LABELS[place])?.trim().into(),
+                text: line.strip_prefix(label)?.trim().into(),
                 bytes: from_hex(all_bytes.next()?)?,
             })
-        };
-        Some([value(0)?, value(1)?, value(2)?])
+        });
+        values.collect::<Option<Vec<_>>>()?.try_into().ok()
     };
-    steps.iter().map(parse_step).collect()
+    lines.chunks(N + 1).map(parse_step).collect()
 }
 
 fn from_hex(digits: &str) -> Option<Vec<u8>> {

@@ -90,11 +90,22 @@ impl<O: Object> Collection<O> {
     /// log in turn writes its objects again, and takes no calls meanwhile.
     ///
     /// # Errors
-    /// As that call, or [`ObjectError::Invalid`] outside a host. It is safe to repeat.
+    /// As that call, or [`ObjectError::Invalid`] outside a host. [`ObjectError::NotErased`] if effects
+    /// of deleted objects still wait, or messages to them are set aside. It is safe to repeat.
     pub async fn erase(&self) -> Result<(), ObjectError> {
         let host = self.logs.host()?;
-        for name in self.log_names() {
+        let mut effects = 0;
+        let mut set_aside = 0;
+        for (place, name) in (0..).zip(self.log_names()) {
+            // Before, because what ends during the erasure stays in free pages.
+            let answer = self.logs.ask(place, Query::Leftovers).await?;
+            let left = unpack!(answer, Answer::Leftovers(effects, aside) => (effects, aside));
+            effects += left.0;
+            set_aside += left.1;
             host.erase(&name).await?;
+        }
+        if effects + set_aside > 0 {
+            return Err(ObjectError::NotErased { effects, set_aside });
         }
         Ok(())
     }

@@ -148,8 +148,7 @@ impl Machine {
         let Some((key, called_at)) = first.origin else {
             return Ok(None);
         };
-        let header = self.header_of(key)?;
-        if header.is_some_and(|header| header.born <= called_at) {
+        if !self.is_deleted_since(key, called_at)? {
             return Ok(None);
         }
         let reply = match first.reply {

@@ -32,6 +32,12 @@ impl Machine {
         row.map(|row| keys::read(&row)).transpose()
     }
 
+    /// Returns `true` if a key has no object, or one that began behind `position`.
+    pub(super) fn is_deleted_since(&self, key: &str, position: Position) -> io::Result<bool> {
+        let header = self.header_of(key)?;
+        Ok(header.is_none_or(|header| header.born > position))
+    }
+
     /// Applies a command, and returns its reply. A [`Fault::Command`] has changed nothing.
     pub(super) fn run(&mut self, facts: Facts<'_>, command: &[u8]) -> Result<Vec<u8>, Fault> {
         let mut state = std::mem::take(&mut self.state);

@@ -1,8 +1,9 @@
-//! Answers to queries. Each reads only a bounded part of the state.
+//! Answers to queries. Each but that of an erasure reads only a bounded part of the state.
 
 use std::io;
 
 use bytes::Bytes;
+use quorate::parts::leave_worker;
 
 use super::{Machine, keys};
 use crate::ObjectError;
@@ -76,6 +77,7 @@ impl Machine {
             Query::TryConversion(version, from) => {
                 Answer::Tried(self.try_conversion(version, &from)?)
             }
+            Query::Leftovers => leave_worker(|| self.count_leftovers())?,
         })
     }
 

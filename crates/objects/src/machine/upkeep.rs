@@ -2,15 +2,15 @@
 
 use std::io;
 
-use quorate::ApplyContext;
 use quorate::parts::leave_worker;
+use quorate::{ApplyContext, Position};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::changes::Changes;
 use super::summary::Unconverted;
 use super::{Machine, keys};
 use crate::code::{Fault, State};
-use crate::format::{Entry, Export, Failure, Header, Replacement};
+use crate::format::{Answer, Aside, Entry, Export, Failure, Header, Replacement, StoredEffect};
 use crate::names::check_key;
 
 /// Number and size of the objects that one step of a conversion reads.
@@ -94,6 +94,28 @@ impl Machine {
             self.erase_replies()?;
             self.store.vacuum().map(|()| true)
         })
+    }
+
+    /// Counts the rows with data of deleted objects that a vacuum has to keep.
+    pub(super) fn count_leftovers(&self) -> io::Result<Answer> {
+        let mut effects = 0;
+        for name in self.summary.effects.keys() {
+            self.store
+                .scan(&keys::effects(name), &[], &mut |key, row| {
+                    let effect: StoredEffect = keys::read(row)?;
+                    let given_at = Position(keys::id_in(key)?.index);
+                    effects += u64::from(self.is_deleted_since(&effect.key, given_at)?);
+                    Ok(true)
+                })?;
+        }
+        let mut set_aside = 0;
+        self.store.scan(keys::ASIDE, &[], &mut |key, row| {
+            let aside: Aside<'_> = keys::read(row)?;
+            let failed_at = Position(keys::id_in(key)?.index);
+            set_aside += u64::from(self.is_deleted_since(aside.message.key, failed_at)?);
+            Ok(true)
+        })?;
+        Ok(Answer::Leftovers(effects, set_aside))
     }
 
     /// Stores a part of an upload. The first part ends any other upload.

@@ -204,7 +204,7 @@ fn each_version_is_checked_with_the_commands_that_it_knows() {
     }
     let replies = |version| {
         let record = check_record("", &Release(1), version, &[2, 1]).expect("it is new");
-        let steps = parse(&record).expect("it is whole");
+        let steps = parse(&record, LABELS).expect("it is whole");
         Vec::from_iter(steps.into_iter().map(|[_, reply, _]| reply.text))
     };
     assert_eq!(replies(1), ["10"]);

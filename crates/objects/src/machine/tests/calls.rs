@@ -113,6 +113,25 @@ fn a_vacuum_erases_a_deleted_object_and_its_replies_but_no_idempotency_key() -> 
 }
 
 #[test]
+fn only_what_waits_for_deleted_objects_is_left_over_by_an_erasure() {
+    let mut log = Log::new();
+    let leftovers = |log: &Log| match log.machine.answer(Query::Leftovers) {
+        Answer::Leftovers(effects, set_aside) => (effects, set_aside),
+        other => panic!("{other:?}"),
+    };
+    log.call("ada", &Command::Mail);
+    log.call("bob", &Command::Mail);
+    log.call("bob", &send("ada", Command::Panic));
+    log.apply_bytes(&log.queue()[0]);
+    assert_eq!((log.counts().effects, log.counts().set_aside), (2, 1));
+    assert_eq!(leftovers(&log), (0, 0));
+    log.call("ada", &Command::Delete);
+    assert_eq!(leftovers(&log), (1, 1));
+    log.call("ada", &write("second life"));
+    assert_eq!(leftovers(&log), (1, 1));
+}
+
+#[test]
 fn an_effect_that_fails_comes_later_and_holds_up_no_other() {
     let mut log = Log::new();
     let end = |log: &mut Log, is_done| {
