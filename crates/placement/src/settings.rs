@@ -45,6 +45,9 @@ pub struct Settings {
     /// `false` if a quorum of the catalog counts at once after a start, although it may consist of
     /// older copies. Default: `true`.
     pub listens: bool,
+    /// `true` if all hosts are on this machine. Such a quorum then counts once all known hosts are
+    /// heard. Default: `false`.
+    pub is_on_one_machine: bool,
     /// Latest version of each of the `kinds`.
     pub versions: BTreeMap<String, u16>,
     /// Version before that, for each kind whose former type the program still has. A copy of such a
@@ -103,6 +106,7 @@ impl Settings {
             wording: None,
             archive: None,
             timing: None,
+            is_on_one_machine: false,
             is_for_tests: false,
         }
     }

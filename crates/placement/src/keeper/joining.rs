@@ -117,6 +117,15 @@ impl Keeper {
             || self.heard.reports().any(|it| it.is_confirmed)
     }
 
+    /// Returns `true` if this host hears all that its catalog names, and no further one can be on
+    /// another machine.
+    pub(super) fn hears_all_on_one_machine(&self) -> bool {
+        let is_heard = |host| host == self.id() || self.heard.report(host).is_some();
+        self.settings.is_on_one_machine
+            && self.catalog.hosts.contains_key(&self.id())
+            && self.catalog.members().all(|(host, _)| is_heard(host))
+    }
+
     /// Returns `true` while reports are repeated in each turn, because the first find no connection.
     pub(super) const fn is_founding_for_a_test(&self) -> bool {
         self.settings.is_for_tests && !self.is_confirmed()

@@ -561,7 +561,8 @@ impl Keeper {
             return;
         }
         let is_needed = self.confirmed < Some(self.needs_read) && self.pending.read.is_none();
-        if is_needed && (self.has_listened() || !self.settings.listens) {
+        let need_not_listen = !self.settings.listens || self.hears_all_on_one_machine();
+        if is_needed && (self.has_listened() || need_not_listen) {
             let latest = self.heard.latest().filter(|_| !self.is_confirmed());
             self.pending.read = Some((now, latest.map_or(0, |it| it.0)));
             self.pending.not_before = now

@@ -365,6 +365,8 @@ impl ClusterConfig {
         let address = listen(&record.client_address);
         self.host.node.client_listen.clone_from(&address);
         self.settings.awaits_init |= self.awaits_init.unwrap_or(self.host.node.awaits_init());
+        self.settings.is_on_one_machine =
+            !self.settings.awaits_init && !self.host.node.awaits_init();
         let bound = bind_again(&address, former_port).await;
         let (port, listener) = bound.map_err(|source| {
             StartError::Bind(quorate_transport::BindError::Listen { address, source })

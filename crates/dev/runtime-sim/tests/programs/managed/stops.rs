@@ -60,3 +60,27 @@ fn a_host_stops_although_its_copy_never_runs_out_of_work() {
         assert!(took.as_secs() < 30, "{took:?}");
     });
 }
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn hosts_on_loopback_listen_after_a_restart_only_while_one_is_missing() {
+    run(async || {
+        let mut hosts = Hosts::start(3).await;
+        add(&hosts[1].create("a", spec("raft")).await.unwrap(), 1).await;
+        for (started, listens) in [(3, false), (2, true)] {
+            for id in 1..=3 {
+                hosts.stop_host(id).await;
+            }
+            let began = Instant::now();
+            for id in 1..=started {
+                hosts.start_host(id).await;
+            }
+            add(&hosts[1].log("a").await.unwrap(), 1).await;
+            let took = began.elapsed();
+            assert_eq!(took > Duration::from_secs(4), listens, "{took:?}");
+        }
+    });
+}
