@@ -61,6 +61,10 @@ impl Cluster {
                     && log.replaces.is_none()
                     && has_read_copies
             };
+            if let Some(members) = self.serving(name, fits) {
+                self.switch_if_due(kind).await;
+                return Ok(members);
+            }
             let mut has_created = false;
             loop {
                 // A log that exists is also found while the catalog has no quorum.
@@ -98,6 +102,18 @@ impl Cluster {
                 }
             }
         })
+    }
+
+    /// Returns the way to a log that `fits`, if this process has called it before, and the health
+    /// says that it serves.
+    fn serving(&self, name: &str, fits: impl Fn(&Log) -> bool) -> Option<Arc<Members>> {
+        let target = {
+            let view = self.0.front.view.borrow();
+            let (target, log) = view.serving_log(name)?;
+            let serves = view.health.log_with_id(LogId::new(target.log))?.serves;
+            (serves && fits(log)).then_some(target)?
+        };
+        self.0.logs.get(target)
     }
 
     /// Returns a client of the log that has this name now. You can call it for each request: it

@@ -55,3 +55,21 @@ fn a_name_that_is_used_again_is_an_empty_log_also_on_a_host_that_was_down() {
         hosts.stop().await;
     });
 }
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn to_create_a_log_that_serves_adds_no_entry() {
+    run(async || {
+        let hosts = Hosts::start(3).await;
+        let create = async || hosts[1].create::<Sum>("a", spec("raft")).await.unwrap();
+        let log = create().await;
+        soon(hosts[1].until_settled()).await.unwrap();
+        let before = log.execute(&1).await.unwrap().position;
+        let after = create().await.execute(&1).await.unwrap().position;
+        assert_eq!(after, before.next());
+        hosts.stop().await;
+    });
+}
