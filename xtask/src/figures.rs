@@ -47,13 +47,14 @@ enum Measurement {
 }
 
 /// All measurements with their names. Tables with one name are joined in this order.
-const ALL: [(&str, Measurement); 15] = [
+const ALL: [(&str, Measurement); 16] = [
     ("overload", Measurement::Bench("overload")),
     ("library", Measurement::Bench("protocols -- library")),
     ("typed-1000", Measurement::Bench("tenants -- 1000 typed")),
     ("typed-4000", Measurement::Bench("tenants -- 4000 typed")),
     ("sqlite-1000", Measurement::Bench("tenants -- 1000 sqlite")),
     ("objects", Measurement::Bench("objects")),
+    ("costs", Measurement::Bench("costs")),
     ("neighbours", Measurement::Bench("neighbours")),
     ("archive", Measurement::Bench("archive")),
     ("archived-tenants", Measurement::Bench("archived_tenants")),

@@ -14,8 +14,9 @@ use quorate_node::host::overload::{Arrivals, CallLimit};
 use quorate_node::log::request::WriteKind;
 use quorate_node::log::retries::NO_ANSWER;
 use quorate_node::runtime::BoxFuture;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
+use super::comparison::{self, REQUEST_TIME};
 use super::export::Exports;
 use super::machine::Codec;
 use super::messages::{
@@ -140,6 +141,7 @@ impl<S: StateMachine> Calls<S> {
             }
             Call::Apply { .. } => unreachable!("`call` takes commands"),
             Call::Read { level, after } => self.read(level.after(after), body).await,
+            Call::Compare { after } => Box::pin(self.compare(after, body)).await,
             Call::WhyHalted => {
                 let why = node.halted().map(|halted| halted.to_string());
                 Ok((0, why.unwrap_or_default().into()))
@@ -167,6 +169,24 @@ impl<S: StateMachine> Calls<S> {
     async fn read(&self, options: ReadOptions, bytes: Bytes) -> Answer {
         let query = self.codec.decode_query(&bytes)?;
         self.queries.answer(&self.node, options, query, bytes).await
+    }
+
+    async fn compare(&self, after: Position, body: Bytes) -> Answer {
+        let list = comparison::read(&body).ok_or(RequestError::UNDECODABLE)?;
+        let options = ReadLevel::Local.after(after);
+        let began = Instant::now();
+        let mut first = None;
+        let mut verdicts = Vec::new();
+        while verdicts.len() < list.len() && (first.is_none() || began.elapsed() < REQUEST_TIME) {
+            let visit = comparison::visit(&self.codec, &list[verdicts.len()..]);
+            let visited = self
+                .queries
+                .answer(&self.node, options, visit, body.clone());
+            let (position, more) = visited.await?;
+            first.get_or_insert(position);
+            verdicts.extend_from_slice(&more);
+        }
+        Ok((first.unwrap_or_default(), verdicts.into()))
     }
 
     async fn export(&self, id: u64, options: ReadOptions, wants_hash: bool) -> Answer {

@@ -370,7 +370,7 @@ impl Connection {
             Waiting {
                 connection: self,
                 ticket: pending.answers.insert(sender),
-                is_query: matches!(request.call, Call::Read { .. } | Call::Query { .. }),
+                is_query: request.call.is_query(),
             }
         };
         let request = if self.reads_hashes {

@@ -22,6 +22,7 @@ use super::download::Download;
 use super::logs::Logs;
 use super::member::Member;
 use super::messages::{Answer, Call, WITH_HASHES, WITH_TIMES, read_page};
+use super::quiet_watches::QuietWatches;
 use super::route::Route;
 use super::shared_query::SharedQueries;
 use super::versions::KnownVersions;
@@ -37,6 +38,7 @@ pub(crate) struct Members {
     history: Arc<OnceLock<HistoryId>>,
     pub(super) waits: Waits,
     pub(super) watched: SharedQueries,
+    pub(super) quiet: QuietWatches,
     pub(crate) versions: KnownVersions,
     /// Table from which all who ask a cluster for this log get it.
     pub(super) shared_by: Option<Weak<Logs>>,
@@ -53,6 +55,7 @@ impl Members {
             history,
             waits: Waits::default(),
             watched: SharedQueries::default(),
+            quiet: QuietWatches::default(),
             versions: KnownVersions::default(),
             shared_by: None,
         }
@@ -129,7 +132,7 @@ impl Members {
         self.send_query(Call::Read { level, after }, query).await
     }
 
-    async fn send_query(
+    pub(super) async fn send_query(
         &self,
         call: Call,
         query: &Bytes,

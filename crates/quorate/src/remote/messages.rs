@@ -86,6 +86,9 @@ pub(crate) enum Call {
     /// The body is a request about a copy that may not run, so no [`Call::To`] precedes it, nor
     /// the calls for its export.
     Stopped,
+    /// The body is a [list](super::comparison) of queries. The answer is a log index from `after` on,
+    /// and a verdict for each of the first queries, from that state or a later one.
+    Compare { after: Position },
 }
 
 impl Call {
@@ -100,9 +103,14 @@ impl Call {
     /// Returns `true` if an overloaded host may refuse it. Other calls only continue what was
     /// admitted, or wait without work.
     pub(crate) const fn is_new_work(self) -> bool {
+        self.is_query() || matches!(self, Self::Apply { .. } | Self::Export { .. })
+    }
+
+    /// Returns `true` if it runs queries, which are not worth finishing once their caller has gone.
+    pub(super) const fn is_query(self) -> bool {
         matches!(
             self,
-            Self::Apply { .. } | Self::Read { .. } | Self::Query { .. } | Self::Export { .. }
+            Self::Read { .. } | Self::Query { .. } | Self::Compare { .. }
         )
     }
 }
@@ -409,7 +417,8 @@ mod tests {
         let (cluster, session, at) = (ClusterId(7), SessionId(8), Position(9));
         let (level, after, time) = (ReadLevel::Local, at, Duration::new(1, 2));
         let (place, version) = ((session, 3, 2), 1);
-        let calls: [(Call, &[u8]); 12] = [
+        let calls: [(Call, &[u8]); 13] = [
+            (Call::Compare { after }, b"\x05\x12\x09"),
             (Call::Query { after }, b"\x05\x0d\x09"),
             (Call::IsRunning, b"\x05\x09"),
             (

@@ -10,6 +10,7 @@
 pub(crate) mod calls;
 mod client;
 mod cluster_client;
+pub(crate) mod comparison;
 mod connection;
 pub(crate) mod download;
 mod error;
@@ -26,6 +27,7 @@ pub(crate) mod messages;
 pub(crate) mod nesting;
 pub(crate) mod port;
 mod queries;
+mod quiet_watches;
 mod route;
 mod shared_query;
 mod versions;

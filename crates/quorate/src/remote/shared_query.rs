@@ -1,7 +1,7 @@
 //! The query of equal watches, which runs once for all that wait for it.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -18,6 +18,9 @@ use super::members::Members;
 /// watch leaves a busy log its time.
 pub(super) const QUERY_GAP: Duration = Duration::from_millis(20);
 
+/// Number of the queries on one log from which on a comparison is worth its further round trip.
+const COMPARED_FROM: usize = 16;
+
 /// Answer, and the time before which the query does not run again.
 pub(super) type Seen = (Applied<Bytes>, Instant);
 
@@ -26,7 +29,9 @@ pub(super) type Seen = (Applied<Bytes>, Instant);
 pub(super) struct SharedQueries(Mutex<HashMap<Bytes, Weak<SharedQuery>>>);
 
 pub(super) struct SharedQuery {
-    bytes: Bytes,
+    pub(super) bytes: Bytes,
+    /// `true` once a member has said that it runs on a view of the state.
+    pub(super) needs_view: AtomicBool,
     /// Number of the reads that have begun.
     begun: AtomicU64,
     /// Locked during a read. Only tasks do that, so a caller who is not polled holds up nobody.
@@ -47,6 +52,11 @@ struct Read {
 }
 
 impl SharedQueries {
+    /// Returns `true` if it pays to [compare](super::quiet_watches) `query` together with the others.
+    pub(super) fn are_compared(&self, query: &SharedQuery) -> bool {
+        !query.needs_view.load(Ordering::Relaxed) && lock(&self.0).len() >= COMPARED_FROM
+    }
+
     pub(super) fn get(&self, bytes: Bytes) -> Arc<SharedQuery> {
         let mut all = lock(&self.0);
         if let Some(query) = all.get(&bytes).and_then(Weak::upgrade) {
@@ -57,6 +67,7 @@ impl SharedQueries {
         }
         let query = Arc::new(SharedQuery {
             bytes: bytes.clone(),
+            needs_view: AtomicBool::new(false),
             begun: AtomicU64::new(0),
             last: tokio::sync::Mutex::default(),
         });

@@ -197,11 +197,11 @@ async fn follow(
     }
 }
 
-/// Returns the answer after the next change of the log. If `confirms` is set, it returns the `last`
+/// Returns the answer after a change of the log. If `confirms` is set, it returns the `last`
 /// one again when the log has not changed for a while.
 async fn next_answer(
     members: &Arc<Members>,
-    query: &SharedQuery,
+    query: &Arc<SharedQuery>,
     last: Option<&Seen>,
     confirms: bool,
 ) -> Result<Seen, ClientError> {
@@ -212,11 +212,15 @@ async fn next_answer(
     };
     let was_away = not_before.elapsed() > members.retrying.config().patience;
     sleep_until(*not_before).await;
-    let applied = if confirms {
+    let mut applied = if confirms {
         members.ask_for_change(last.position).await?
     } else {
         members.until_changed(last.position).await?
     };
+    let may_wait = !confirms && !was_away && applied > last.position;
+    if may_wait && members.watched.are_compared(query) {
+        applied = members.until_different(query, last, applied).await?;
+    }
     if applied == last.position {
         Ok((last.clone(), Instant::now()))
     } else if was_away {

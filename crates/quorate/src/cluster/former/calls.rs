@@ -9,9 +9,9 @@ use quorate_placement::LogId;
 use crate::cluster::Cluster;
 use crate::cluster::kind::MachineType;
 use crate::cluster::view::Front;
-use crate::remote::Members;
 use crate::remote::former::Former;
 use crate::remote::messages::{Call, Target};
+use crate::remote::{Members, comparison};
 use crate::{Client, ClusterMachine};
 
 /// Version that no type has, for the calls of a client that does not name its own.
@@ -28,12 +28,22 @@ impl Front {
         call: Call,
         body: &mut Bytes,
     ) -> bool {
+        if self.kinds.0.values().all(|kind| kind.version <= 1) {
+            return false;
+        } else if let Call::Compare { after } = call
+            && let Some(mut list) = comparison::read(body)
+        {
+            for (query, _) in &mut list {
+                self.name_version(target, Call::Query { after }, query);
+            }
+            *body = comparison::write(list.iter().map(|(query, digest)| (query, *digest)));
+        }
         let is_command = matches!(call, Call::Apply { .. });
         let is_query = matches!(
             call,
             Call::Read { .. } | Call::Query { .. } | Call::IsRunning
         );
-        if !(is_command || is_query) || self.kinds.0.values().all(|kind| kind.version <= 1) {
+        if !(is_command || is_query) {
             return false;
         }
         let catalog = &self.view.borrow().catalog;

@@ -12,6 +12,7 @@ mod moves;
 mod names;
 mod policies;
 mod stops;
+mod watches;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

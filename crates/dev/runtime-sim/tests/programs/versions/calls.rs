@@ -9,7 +9,7 @@ use quorate::{
     RequestError, TypedStateMachine,
 };
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{
     SECOND, create, roll_out, second, second_alone, start, start_with_a_vote, switch, tally_on,
@@ -54,6 +54,34 @@ fn a_client_of_the_new_type_reads_both_sides_of_the_switch() {
             let entry = feed.next().await?;
             assert_eq!(entry.command, v2::Command::Raise(1));
             assert_eq!(entry.position, raised.position);
+            Ok(())
+        });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn many_watches_get_their_news_on_both_sides_of_the_switch() {
+    simulate(0..1, |world| {
+        start_before_the_switch(world);
+        world.on(2, async |cluster| {
+            let board = cluster.log::<v2::Board>("a").await?;
+            let mut watches: Vec<_> = (2..40).map(|card| (card, board.watch(&card))).collect();
+            for (_, watch) in &mut watches {
+                assert_eq!(watch.next().await?.reply.votes, 0);
+                assert!(timeout(SECOND / 100, watch.next()).await.is_err());
+            }
+            for (card, watch) in &mut watches {
+                if *card == 20 {
+                    assert!(cluster.switch_version::<v2::Board>().await?);
+                }
+                let tally = board.execute(&v2::Command::Raise(*card)).await?.reply;
+                // A switch may repeat the present answer.
+                while timeout(SECOND, watch.next()).await??.reply != tally {}
+            }
             Ok(())
         });
     });
