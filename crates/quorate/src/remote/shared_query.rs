@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{Position, ReadLevel};
 use quorate_node::Applied;
+use quorate_node::runtime::knob::Knob;
 use quorate_node::runtime::lock;
 use tokio::time::{Instant, sleep_until};
 
@@ -19,7 +20,7 @@ use super::members::Members;
 pub(super) const QUERY_GAP: Duration = Duration::from_millis(20);
 
 /// Number of the queries on one log from which on a comparison is worth its further round trip.
-const COMPARED_FROM: usize = 16;
+const COMPARED_FROM: Knob = Knob::new("watches that are compared", 16, 1);
 
 /// Answer, and the time before which the query does not run again.
 pub(super) type Seen = (Applied<Bytes>, Instant);
@@ -54,7 +55,7 @@ struct Read {
 impl SharedQueries {
     /// Returns `true` if it pays to [compare](super::quiet_watches) `query` together with the others.
     pub(super) fn are_compared(&self, query: &SharedQuery) -> bool {
-        !query.needs_view.load(Ordering::Relaxed) && lock(&self.0).len() >= COMPARED_FROM
+        !query.needs_view.load(Ordering::Relaxed) && lock(&self.0).len() >= COMPARED_FROM.get()
     }
 
     pub(super) fn get(&self, bytes: Bytes) -> Arc<SharedQuery> {
