@@ -5,25 +5,34 @@
 //! - The start of a single copy with a large state, with and without them.
 //! - The entries that quiet logs get.
 
+mod suite;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use criterion::{Criterion, SamplingMode, Throughput, criterion_group, criterion_main};
+use futures_util::future::join_all;
 use quorate_benches::cluster::{Nodes, Service, VOTERS, closed_count};
 use quorate_benches::journal::directory;
-use quorate_benches::workloads::Clusters;
+use quorate_benches::workloads::{Clusters, Workload};
 use quorate_core::{ApplyContext, ClusterId, Durability, NodeId, Policy, TypedStateMachine};
+use quorate_load::manual::{publish, rounded, side_by_side};
+use quorate_load::rounds::median;
+use quorate_load::table;
 use quorate_node::{Host, HostConfig, LogConfig, Node};
 use serde::{Deserialize, Serialize, Serializer};
 use tokio::runtime::Runtime;
+
+use self::suite::Suite;
 
 const TASKS: usize = 256;
 const ROW_BYTES: usize = 100;
 /// Number of rows in a state of 100 MB.
 const MANY_ROWS: usize = 1_000_000;
+const STARTS: usize = 9;
 const QUIET_LOGS: usize = 1000;
+const OPENED_AT_ONCE: usize = 25;
 const QUIET_TIME: Duration = Duration::from_secs(30);
 
 /// Total length of all commands, and rows that only make the state large.
@@ -119,27 +128,36 @@ async fn start<const COMPARED: bool>(dir: &Path, rows: usize) -> (Vec<Host>, Lea
     (hosts, leader)
 }
 
-fn measure_rate<const COMPARED: bool>(criterion: &mut Criterion, size: &str, rows: usize) {
-    let runtime = Runtime::new().expect("a runtime starts");
-    let dir = directory();
-    let mut running = None;
-    let mut group = criterion.benchmark_group(format!("checks/{size}"));
-    // The time has to span several digests of a large state.
-    group.sampling_mode(SamplingMode::Flat).sample_size(10);
-    group.measurement_time(Duration::from_secs(30));
-    group.throughput(Throughput::Elements(TASKS as u64));
-    group.bench_function(if COMPARED { "on" } else { "off" }, |bencher| {
-        let (_, leader) =
-            running.get_or_insert_with(|| runtime.block_on(start::<COMPARED>(dir.path(), rows)));
-        bencher.iter_custom(|iterations| {
-            let commits = iterations * TASKS as u64;
-            runtime.block_on(closed_count(leader, TASKS, Clusters::PAYLOAD, commits))
-        });
-    });
-    group.finish();
-    for host in running.iter().flat_map(|(hosts, _)| hosts) {
-        runtime.block_on(host.stop());
+fn workload<'a, const COMPARED: bool>(
+    runtime: &'a Runtime,
+    leader: &'a Leader<COMPARED>,
+) -> Workload<'a> {
+    let name = if COMPARED { "checks" } else { "none" };
+    Workload::new(name, TASKS as u64, move |iterations| {
+        let commits = iterations * TASKS as u64;
+        runtime.block_on(closed_count(leader, TASKS, Clusters::PAYLOAD, commits))
+    })
+}
+
+fn measure_rates(runtime: &Runtime) {
+    let mut suite = Suite::new(Duration::from_secs(2));
+    suite.row_time = Duration::from_secs(45);
+    suite.turns = 3;
+    // A round has to span a digest and a snapshot of the state.
+    for (size, rows, turn) in [("100 B", 1, 100), ("100 MB", MANY_ROWS, 1000)] {
+        suite.turn = Duration::from_millis(turn);
+        let dirs = [directory(), directory()];
+        let (checked_hosts, checked) = runtime.block_on(start::<true>(dirs[0].path(), rows));
+        let (plain_hosts, plain) = runtime.block_on(start::<false>(dirs[1].path(), rows));
+        let workloads = vec![workload(runtime, &checked), workload(runtime, &plain)];
+        suite.compare("state", size, workloads);
+        for host in checked_hosts.iter().chain(&plain_hosts) {
+            runtime.block_on(host.stop());
+        }
     }
+    let table = suite.finish();
+    let settings: Vec<_> = table.settings().iter().collect();
+    publish("checks", &side_by_side(&settings, &["checks"], &["none"]));
 }
 
 /// Starts and stops a single copy. Returns the time until its first reply.
@@ -159,30 +177,30 @@ async fn restart<const COMPARED: bool>(dir: &Path, rows: usize) -> Duration {
     time
 }
 
-fn measure_start<const COMPARED: bool>(criterion: &mut Criterion) {
-    let runtime = Runtime::new().expect("a runtime starts");
-    let dir = directory();
-    let mut founded = None;
-    let mut group = criterion.benchmark_group("checks/start with 100 MB");
-    group.sampling_mode(SamplingMode::Flat).sample_size(10);
-    group.bench_function(if COMPARED { "on" } else { "off" }, |bencher| {
-        let restart = |rows| runtime.block_on(restart::<COMPARED>(dir.path(), rows));
-        founded.get_or_insert_with(|| restart(MANY_ROWS));
-        bencher.iter_custom(|iterations| (0..iterations).map(|_| restart(0)).sum());
-    });
-    group.finish();
+/// Returns the milliseconds of a start with a large state, with the checks and without them.
+async fn times_of_starts() -> [f64; 2] {
+    let dirs = [directory(), directory()];
+    let mut times = [Vec::new(), Vec::new()];
+    for rows in [MANY_ROWS].into_iter().chain([0; STARTS]) {
+        times[0].push(restart::<true>(dirs[0].path(), rows).await.as_secs_f64());
+        times[1].push(restart::<false>(dirs[1].path(), rows).await.as_secs_f64());
+    }
+    times.map(|times| 1000.0 * median(&times[1..]))
 }
 
 /// Gives each of many logs one command. Returns the number of entries that they get afterwards.
 async fn entries_of_quiet_logs(dir: &Path) -> u64 {
     let hosts = start_hosts(dir, &VOTERS).await;
     let mut logs = Vec::new();
-    for number in 0..QUIET_LOGS {
+    let names: Vec<_> = (0..QUIET_LOGS).map(|number| number.to_string()).collect();
+    // Each waits for an election.
+    for names in names.chunks(OPENED_AT_ONCE) {
         let log = || Table::<true>::log(1, Policy::default().durability, &VOTERS);
-        let Leader(node) = open(&hosts, &number.to_string(), log).await;
-        let status = node.status();
-        let written = status.borrow().log.last;
-        logs.push((status, written));
+        for Leader(node) in join_all(names.iter().map(|name| open(&hosts, name, log))).await {
+            let status = node.status();
+            let written = status.borrow().log.last;
+            logs.push((status, written));
+        }
     }
     tokio::time::sleep(QUIET_TIME).await;
     let mut further = 0;
@@ -195,18 +213,15 @@ async fn entries_of_quiet_logs(dir: &Path) -> u64 {
     further
 }
 
-fn compare(criterion: &mut Criterion) {
-    for (size, rows) in [("100 B", 1), ("100 MB", MANY_ROWS)] {
-        measure_rate::<false>(criterion, size, rows);
-        measure_rate::<true>(criterion, size, rows);
-    }
-    measure_start::<false>(criterion);
-    measure_start::<true>(criterion);
-
+fn main() {
     let runtime = Runtime::new().expect("a runtime starts");
+    measure_rates(&runtime);
+    let [checked, plain] = runtime.block_on(times_of_starts()).map(rounded);
     let further = runtime.block_on(entries_of_quiet_logs(directory().path()));
-    println!("{QUIET_LOGS} quiet logs have got {further} further entries in {QUIET_TIME:?}");
+    let mut table = table::Table::new(["", "checks", "none"]);
+    table.row(["a start with 100 MB, ms", &checked, &plain]);
+    let quiet = format!("entries of {QUIET_LOGS} quiet logs in {QUIET_TIME:?}");
+    table.row([&quiet, &further.to_string(), ""]);
+    println!("{table}");
+    publish("checks-at-rest", &table);
 }
-
-criterion_group!(benches, compare);
-criterion_main!(benches);

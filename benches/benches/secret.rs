@@ -15,6 +15,7 @@ use quorate_benches::journal::directory;
 use quorate_benches::workloads::{Clusters, Workload};
 use quorate_core::Durability;
 use quorate_fixtures::files::write_private;
+use quorate_load::manual::{publish, side_by_side};
 use quorate_load::raw::calm;
 use quorate_node::{Node, NodeConfig};
 use quorate_raft::{Raft, RaftConfig};
@@ -50,10 +51,7 @@ fn main() {
     write_private(&file, &Secret::generate());
     let secret = Secret::open(file).expect("it was just written");
     let contenders = [
-        (
-            "no secret",
-            runtime.block_on(start(&Network::Sockets, &dirs[0])),
-        ),
+        ("none", runtime.block_on(start(&Network::Sockets, &dirs[0]))),
         (
             "secret",
             runtime.block_on(start(&Network::from(&secret), &dirs[1])),
@@ -62,6 +60,7 @@ fn main() {
     runtime.block_on(calm(dirs[1].path()));
 
     let mut suite = Suite::new(Duration::from_secs(2));
+    suite.row_time = Duration::from_secs(8);
     for clients in CLIENTS {
         let commits = clients as u64;
         let runtime = &runtime;
@@ -73,7 +72,9 @@ fn main() {
         });
         suite.compare("secret", &format!("{clients} clients"), workloads.collect());
     }
-    print!("{}", suite.finish().winners());
+    let table = suite.finish();
+    let settings: Vec<_> = table.settings().iter().collect();
+    publish("secret", &side_by_side(&settings, &["secret"], &["none"]));
     for (_, nodes) in contenders {
         runtime.block_on(nodes.stop());
     }

@@ -47,7 +47,7 @@ enum Measurement {
 }
 
 /// All measurements with their names. Tables with one name are joined in this order.
-const ALL: [(&str, Measurement); 16] = [
+const ALL: [(&str, Measurement); 18] = [
     ("overload", Measurement::Bench("overload")),
     ("library", Measurement::Bench("protocols -- library")),
     ("typed-1000", Measurement::Bench("tenants -- 1000 typed")),
@@ -55,6 +55,8 @@ const ALL: [(&str, Measurement); 16] = [
     ("sqlite-1000", Measurement::Bench("tenants -- 1000 sqlite")),
     ("objects", Measurement::Bench("objects")),
     ("costs", Measurement::Bench("costs")),
+    ("checks", Measurement::Bench("checks -- ratios-only")),
+    ("secret", Measurement::Bench("secret -- ratios-only")),
     ("neighbours", Measurement::Bench("neighbours")),
     ("archive", Measurement::Bench("archive")),
     ("archived-tenants", Measurement::Bench("archived_tenants")),
@@ -70,7 +72,7 @@ impl Measurement {
     /// Returns the command that leaves its results in `dir`.
     fn command(self, dir: &Path) -> Result<Command> {
         // With the same features, the programs of a package share one build of the library.
-        const BENCHES: &str = "--package quorate-benches --features archive,sqlite";
+        const BENCHES: &str = "--package quorate-benches --features archive,sqlite,tls";
         const PEERS: &str = "--manifest-path benches/peers/Cargo.toml --features sqlite";
         let (mut program, line) = match self {
             Self::Compare => (xtask()?, COMPARE.to_owned()),
