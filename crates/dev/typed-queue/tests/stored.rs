@@ -1,7 +1,7 @@
-//! Opens what this service has stored with Quorate 0.2.0.
+//! Opens what this service has stored as `jobq` of Quorate 0.1.5, and with 0.2.0.
 //!
-//! One host began as the former release, and was upgraded, switched and killed. `wanted.json` has
-//! the state that it had last shown.
+//! In each, one host began as the former release, and was upgraded, switched and killed.
+//! `wanted.json` has the state that it had last shown.
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use quorate_fixtures::namespaces;
 use serde_json::Value;
 
-const STORED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored-0.2.0.tar.gz");
+const TESTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests");
 
 /// Process of a host. It is killed when this is dropped.
 struct Host(Child);
@@ -53,10 +53,16 @@ fn a_copied_service_opens_its_directory_and_its_archive() {
     if !namespaces::enter("a_copied_service_opens_its_directory_and_its_archive", 0) {
         return;
     }
+    for release in ["0.1.5", "0.2.0"] {
+        open(&format!("{TESTS}/stored-{release}.tar.gz"));
+    }
+}
+
+fn open(stored: &str) {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let mut tar = Command::new("tar");
-    tar.args(["--no-same-owner", "-xzf", STORED]);
+    tar.args(["--no-same-owner", "-xzf", stored]);
     assert!(tar.current_dir(dir).status().unwrap().success());
     let wanted = fs::read(dir.join("wanted.json")).unwrap();
     let wanted: Value = serde_json::from_slice(&wanted).unwrap();

@@ -2,8 +2,9 @@
 
 use std::fmt::Write;
 
-/// Environment variable with the number of the mutant that is switched on.
-pub(super) const VARIABLE: &str = "QUORATE_MUTANT";
+/// File in the copy with the number of the mutant that is switched on. A variable would not reach
+/// the servers that tests start with an empty environment.
+pub(super) const ACTIVE: &str = "crates/active-mutant";
 
 /// Function that the copy of `quorate-core` gets. All other crates depend on that one.
 pub(super) const FUNCTION: &str = r#"
@@ -11,8 +12,9 @@ pub(super) const FUNCTION: &str = r#"
 #[inline]
 pub fn is_mutant(number: usize) -> bool {
     extern crate std;
+    const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../active-mutant");
     static ON: std::sync::LazyLock<Option<usize>> =
-        std::sync::LazyLock::new(|| std::env::var("QUORATE_MUTANT").ok()?.parse().ok());
+        std::sync::LazyLock::new(|| std::fs::read_to_string(FILE).ok()?.parse().ok());
     *ON == Some(number)
 }
 "#;

@@ -198,10 +198,8 @@ impl Workshop {
             Ok(command) => command,
             Err(why) => return Ok(Fate::DoesNotBuild(why)),
         };
-        command.env(
-            switch::VARIABLE,
-            number.map_or_else(String::new, |it| it.to_string()),
-        );
+        let active = number.map_or_default(|it| it.to_string());
+        fs::write(self.scratch.join(switch::ACTIVE), active)?;
         if let Some(("explore" | "test", _)) = log.split_once(' ') {
             let (seed, after, invariant) = (0, 1, format!("`{log}`"));
             let has_passed = command.output()?.status.success();

@@ -254,7 +254,9 @@ fn the_first_host_with_other_results_stops_a_rollout() {
             begin(world, 3, policy);
             install(world, &[2], edit);
             await_health(world, 2, "other results");
-            // A second start must find the same notes.
+            // A second start must find the same notes, also behind a further record.
+            pay(world, 1, GROW);
+            world.wait(SECOND * 2);
             install(world, &[2], edit);
             world.wait(SECOND * 10);
             assert_held_until_undone(world, &[2], Some(507));

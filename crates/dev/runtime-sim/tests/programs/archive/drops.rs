@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use quorate::archive::{Moment, Restore};
 use quorate::simulation::simulate;
-use quorate::{Cluster, ClusterError, DropOptions, LogSpec, NodeId, Position};
-use quorate_node::runtime::simulated::root;
+use quorate::{Cluster, ClusterError, DropOptions, LogSpec, NodeId, Position, Timestamp};
+use quorate_node::runtime::simulated::{root, wall_time};
 use quorate_runtime_sim::list::List;
 use quorate_runtime_sim::store::FaultyStore;
 use tokio::time::sleep;
@@ -284,5 +284,34 @@ fn a_repeated_order_that_names_its_log_spares_the_next_one() {
             assert_refused(cluster.drop_with("a", options).await, "is not the name");
             Ok(())
         });
+    });
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "long: `cargo xtask ci` runs it optimised"
+)]
+fn a_log_that_lives_between_two_lists_of_logs_ends_with_the_second() {
+    simulate([0], |world| {
+        let archive = archive_in(&FaultyStore::new(0)).upload_every(20 * SECOND);
+        start_with(world, 1, archive.clone());
+        world.on(1, async |cluster| create(&cluster, "a", "raft").await);
+        world.wait(25 * SECOND);
+        world.on(1, async |cluster| {
+            create(&cluster, "b", "raft").await?;
+            write(&cluster, "b", [1]).await?;
+            Ok(cluster.drop("b").await?)
+        });
+        world.wait(45 * SECOND);
+        // The list that this causes must not count as the end.
+        let before = world.on(1, async |cluster| {
+            let before = Timestamp(wall_time().as_millis() as u64);
+            create(&cluster, "c", "raft").await.map(|()| before)
+        });
+        world.wait(45 * SECOND);
+        let logs = world.on(1, async move |_| Ok(archive.logs().await?));
+        let dropped = logs.iter().find(|log| log.name == "b").unwrap();
+        assert!(dropped.ended.unwrap() < before, "{dropped:?}, {before:?}");
     });
 }

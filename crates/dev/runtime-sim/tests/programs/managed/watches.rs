@@ -58,7 +58,7 @@ fn only_watches_with_news_make_calls_also_after_their_host_has_died() {
         let mut hosts = Hosts::start_program(3, |config| {
             // A call of each watch for each write would exceed this.
             let mut port = PortConfig::default();
-            port.requests_per_second = WATCHES as u32;
+            port.requests_per_second = 100;
             config.machine("table", Table::default).port(port)
         })
         .await;
@@ -71,12 +71,13 @@ fn only_watches_with_news_make_calls_also_after_their_host_has_died() {
             let mut watch = remote.watch(&key);
             assert_eq!(watch.next().await.unwrap().reply, 0);
             tasks.spawn(pass_on(key, watch, sender.clone()));
-            sleep(Duration::from_millis(5)).await;
+            sleep(Duration::from_millis(20)).await;
         }
         let mut write = async |key, value, patience| {
             log.execute(&(key, value)).await.unwrap();
             let next = timeout(patience, news.recv()).await;
             assert_eq!(next, Ok(Some((key, value))));
+            sleep(Duration::from_millis(200)).await;
         };
         // Each key gets its first answer again, too.
         let keys = [0, SLOW, 128, WATCHES - 1];
