@@ -188,8 +188,9 @@ async fn times_of_starts() -> [f64; 2] {
     times.map(|times| 1000.0 * median(&times[1..]))
 }
 
-/// Gives each of many logs one command. Returns the number of entries that they get afterwards.
-async fn entries_of_quiet_logs(dir: &Path) -> u64 {
+/// Gives each of many logs one command. Returns the number of entries that they get afterwards,
+/// and that of the logs which are left out because an election has added one.
+async fn entries_of_quiet_logs(dir: &Path) -> (u64, u64) {
     let hosts = start_hosts(dir, &VOTERS).await;
     let mut logs = Vec::new();
     let names: Vec<_> = (0..QUIET_LOGS).map(|number| number.to_string()).collect();
@@ -198,30 +199,40 @@ async fn entries_of_quiet_logs(dir: &Path) -> u64 {
         let log = || Table::<true>::log(1, Policy::default().durability, &VOTERS);
         for Leader(node) in join_all(names.iter().map(|name| open(&hosts, name, log))).await {
             let status = node.status();
-            let written = status.borrow().log.last;
-            logs.push((status, written));
+            let (written, epoch) = {
+                let log = &status.borrow().log;
+                (log.last, log.epoch)
+            };
+            logs.push((status, written, epoch));
         }
     }
     tokio::time::sleep(QUIET_TIME).await;
     let mut further = 0;
-    for (status, written) in logs {
-        further += status.borrow().log.last.get() - written.get();
+    let mut elected = 0;
+    for (status, written, epoch) in logs {
+        let log = &status.borrow().log;
+        if log.epoch == epoch {
+            further += log.last.get() - written.get();
+        } else {
+            elected += 1;
+        }
     }
     for host in hosts {
         host.stop().await;
     }
-    further
+    (further, elected)
 }
 
 fn main() {
     let runtime = Runtime::new().expect("a runtime starts");
     measure_rates(&runtime);
     let [checked, plain] = runtime.block_on(times_of_starts()).map(rounded);
-    let further = runtime.block_on(entries_of_quiet_logs(directory().path()));
+    let (further, elected) = runtime.block_on(entries_of_quiet_logs(directory().path()));
     let mut table = table::Table::new(["", "checks", "none"]);
     table.row(["a start with 100 MB, ms", &checked, &plain]);
     let quiet = format!("entries of {QUIET_LOGS} quiet logs in {QUIET_TIME:?}");
     table.row([&quiet, &further.to_string(), ""]);
+    table.row(["logs left out for an election", &elected.to_string(), ""]);
     println!("{table}");
     publish("checks-at-rest", &table);
 }
