@@ -40,9 +40,15 @@ pub(crate) fn field<'a>(said: &'a str, name: &str) -> &'a str {
 
 /// Runs a command that is to fail. Returns its exit code and its standard error.
 pub(crate) fn refused(command: &mut Command) -> (i32, String) {
-    let output = command.output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    (output.status.code().unwrap(), said)
+    // A server that is not refused would never end.
+    let mut process = Member::spawn(command.stderr(Stdio::piped()));
+    let errors = process.child.stderr.take().unwrap();
+    let said = std::thread::spawn(|| std::io::read_to_string(errors));
+    wait_for("the refusal", || {
+        process.child.try_wait().unwrap().is_some()
+    });
+    let code = process.child.wait().unwrap().code().unwrap();
+    (code, said.join().unwrap().unwrap())
 }
 
 /// Returns a command without variables and without input.
