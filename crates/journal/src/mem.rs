@@ -182,12 +182,7 @@ impl MemDisk {
     /// Replaces or creates a file durably.
     pub fn set_contents(&self, name: &str, contents: Vec<u8>) {
         let mut state = self.lock();
-        let inode = Inode {
-            durable: contents.clone(),
-            cached: contents,
-            changes: Vec::new(),
-        };
-        state.inodes.push(inode);
+        state.inodes.push(Inode::holding(contents));
         let inode = state.inodes.len() - 1;
         state.names.insert(name.to_owned(), inode);
         state.durable_names.insert(name.to_owned(), inode);
@@ -301,7 +296,7 @@ impl MemFile {
     pub fn corrupt(&self, change: impl FnOnce(&mut Vec<u8>)) {
         let inode = &mut self.disk.lock().inodes[self.inode];
         change(&mut inode.durable);
-        inode.changes.clear();
+        inode.lose_changes();
         inode.forget();
     }
 
@@ -351,7 +346,7 @@ impl DiskFile for MemFile {
         let mut state = self.live()?;
         let fate = state.call()?;
         if fate.fault() == Some(DiskFault::Io) {
-            state.inodes[self.inode].changes.clear();
+            state.inodes[self.inode].lose_changes();
         }
         fate.always()?;
         state.inodes[self.inode].sync();

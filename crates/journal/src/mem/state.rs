@@ -40,6 +40,8 @@ pub(super) struct Inode {
     pub(super) durable: Vec<u8>,
     /// Changes that the next sync applies to `durable`.
     pub(super) changes: Vec<Change>,
+    /// `true` if `cached` may differ from what `durable` and `changes` give.
+    is_cache_apart: bool,
 }
 
 #[derive(Clone)]
@@ -116,6 +118,7 @@ impl State {
             cached: vec![0; length],
             durable: Vec::new(),
             changes: vec![Change::Length(length)],
+            is_cache_apart: false,
         });
         let inode = self.inodes.len() - 1;
         self.names.insert(name.to_owned(), inode);
@@ -217,6 +220,7 @@ impl State {
                 continue;
             }
             let pieces: Vec<Change> = inode.changes.iter().flat_map(Change::pieces).collect();
+            inode.lose_changes();
             let flags = survivors(UnsyncedPart::File, pieces.len());
             let kept = pieces
                 .into_iter()
@@ -235,13 +239,32 @@ impl State {
 }
 
 impl Inode {
+    /// Creates a file whose whole content is durable.
+    pub(super) fn holding(contents: Vec<u8>) -> Self {
+        Self {
+            durable: contents.clone(),
+            cached: contents,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn sync(&mut self) {
         for change in self.changes.drain(..) {
             change.apply(&mut self.durable);
         }
     }
 
+    /// Keeps the unsynced changes from the medium. The cache shows them until it is forgotten.
+    pub(super) fn lose_changes(&mut self) {
+        self.changes.clear();
+        self.is_cache_apart = true;
+    }
+
     pub(super) fn forget(&mut self) {
+        // A snapshot asks for this after every few chunks, so it must not cost the whole file.
+        if !std::mem::take(&mut self.is_cache_apart) {
+            return;
+        }
         self.cached.clone_from(&self.durable);
         for change in &self.changes {
             change.apply(&mut self.cached);
@@ -251,6 +274,8 @@ impl Inode {
     /// Flips bits of a byte in all copies of the content.
     pub(super) fn flip(&mut self, byte: usize, bits: u8) {
         self.cached[byte] ^= bits;
+        // The medium may not have this byte yet.
+        self.is_cache_apart = true;
         if let Some(byte) = self.durable.get_mut(byte) {
             *byte ^= bits;
         }

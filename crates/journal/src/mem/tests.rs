@@ -87,6 +87,16 @@ fn after_a_failed_sync_the_cache_lies_until_it_is_forgotten() {
     assert_eq!(disk.contents("x"), Some(vec![0; 4]));
 }
 
+/// A snapshot forgets the cache after every few chunks, so its time would grow with the square.
+#[test]
+fn a_cache_that_cannot_lie_is_not_copied_when_it_is_forgotten() {
+    let (disk, file) = disk(4);
+    // Only a copy from the medium would remove this mark.
+    disk.lock().inodes[file.number()].cached[0] = 7;
+    file.forget_cached().expect("forget");
+    assert_eq!(disk.contents("x"), Some(vec![7, 0, 0, 0]));
+}
+
 #[test]
 fn a_full_disk_takes_neither_files_nor_growth() {
     let (disk, file) = disk(10);
