@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use core::any::type_name;
 
 use serde::ser::{self, Serialize, Serializer};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// Returns a hash of the names of fields and variants in `value`, and of their values.
 ///
@@ -124,6 +125,13 @@ fn mix<O: Observer>(seed: u64, word: u64) -> u64 {
 
 #[inline]
 fn of_bytes<O: Observer>(seed: u64, bytes: &[u8]) -> u64 {
+    /// Length up to which the words are mixed one by one, which the compiler does in advance for
+    /// a name. Each has to wait for the one before, so XXH3 is faster on more.
+    const SHORT_BYTES: usize = 32;
+
+    if O::NEEDS_HASH && bytes.len() > SHORT_BYTES {
+        return mix::<O>(seed, of_many_bytes(bytes));
+    }
     let (words, rest) = bytes.as_chunks();
     let hash = words
         .iter()
@@ -133,6 +141,12 @@ fn of_bytes<O: Observer>(seed: u64, bytes: &[u8]) -> u64 {
         .iter()
         .fold(1, |word, byte| word << 8 | u64::from(*byte));
     mix::<O>(hash, last)
+}
+
+/// Stands apart, so that [`of_bytes`] stays small enough to be inlined.
+#[inline(never)]
+fn of_many_bytes(bytes: &[u8]) -> u64 {
+    xxh3_64(bytes)
 }
 
 /// A well-mixed number for each byte, from the generator `SplitMix64`.
@@ -519,6 +533,9 @@ mod tests {
             (hash_of(&u128::MAX), 0x90f8_a87c_3df1_358c),
             (hash_of(&0.5), 0x9a78_7b38_3b4c_2d3c),
             (hash_of("nine char"), 0x391d_48d1_c762_51aa),
+            (hash_of(&"x".repeat(32)), 0xc867_a9ff_975d_a632),
+            (hash_of(&"x".repeat(33)), 0x4a0e_218b_8fad_2c6b),
+            (hash_of(&"x".repeat(1000)), 0xdf6e_4bdd_1064_2351),
             (hash_of(&bytes::Bytes::from("ab")), 0xdf3d_ddf8_0427_ac34),
             (hash_of(&None::<u8>), 0xbaba_e554_aa41_e403),
             (hash_of(&Some(7)), 0x7c1f_b522_626f_d7ad),
