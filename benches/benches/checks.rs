@@ -1,7 +1,7 @@
 //! The cost of the checks of a typed machine: of `COMPARED`, and of the hashes in stored values.
 //!
 //! - The rate of one log with and without them, for a small and a large state. The three copies run
-//!   in this process and have no journal, so that no disk hides the cost.
+//!   in this process. They sync, as by default, or have no journal, so that no disk hides the cost.
 //! - The start of a single copy with a large state, with and without them.
 //! - The entries that quiet logs get.
 
@@ -121,9 +121,13 @@ async fn open<const COMPARED: bool>(
     leader
 }
 
-async fn start<const COMPARED: bool>(dir: &Path, rows: usize) -> (Vec<Host>, Leader<COMPARED>) {
+async fn start<const COMPARED: bool>(
+    dir: &Path,
+    rows: usize,
+    durability: Durability,
+) -> (Vec<Host>, Leader<COMPARED>) {
     let hosts = start_hosts(dir, &VOTERS).await;
-    let log = || Table::log(rows, Durability::Memory, &VOTERS);
+    let log = || Table::log(rows, durability, &VOTERS);
     let leader = open(&hosts, "one", log).await;
     (hosts, leader)
 }
@@ -141,16 +145,32 @@ fn workload<'a, const COMPARED: bool>(
 
 fn measure_rates(runtime: &Runtime) {
     let mut suite = Suite::new(Duration::from_secs(2));
-    suite.row_time = Duration::from_secs(45);
-    suite.turns = 3;
-    // A round has to span a digest and a snapshot of the state.
-    for (size, rows, turn) in [("100 B", 1, 100), ("100 MB", MANY_ROWS, 1000)] {
+    suite.row_time = Duration::from_secs(30);
+    let synced = Policy::default().durability;
+    // A round has to span a digest and a snapshot of the state. A large snapshot goes on while the
+    // other log has its turn, so those turns are long.
+    for (storage, durability, size, rows, turn, turns) in [
+        ("synced", synced, "100 B", 1, 100, 3),
+        ("synced", synced, "100 MB", MANY_ROWS, 5000, 1),
+        ("in memory", Durability::Memory, "100 B", 1, 100, 3),
+        (
+            "in memory",
+            Durability::Memory,
+            "100 MB",
+            MANY_ROWS,
+            5000,
+            1,
+        ),
+    ] {
         suite.turn = Duration::from_millis(turn);
+        suite.turns = turns;
         let dirs = [directory(), directory()];
-        let (checked_hosts, checked) = runtime.block_on(start::<true>(dirs[0].path(), rows));
-        let (plain_hosts, plain) = runtime.block_on(start::<false>(dirs[1].path(), rows));
+        let (checked_hosts, checked) =
+            runtime.block_on(start::<true>(dirs[0].path(), rows, durability));
+        let (plain_hosts, plain) =
+            runtime.block_on(start::<false>(dirs[1].path(), rows, durability));
         let workloads = vec![workload(runtime, &checked), workload(runtime, &plain)];
-        suite.compare("state", size, workloads);
+        suite.compare(storage, size, workloads);
         for host in checked_hosts.iter().chain(&plain_hosts) {
             runtime.block_on(host.stop());
         }
