@@ -45,7 +45,8 @@ macro_rules! catching_up {
 each_log!(catching_up);
 
 /// The operator of the first seed would force promotions sooner than a fetch ends. That of the second
-/// has forced one that the backups refuse to follow.
+/// has forced one that the backups refuse to follow, and that of the third one that no further
+/// promotion undoes.
 #[test]
 #[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn members_catch_up_after_forced_promotions() {
@@ -58,6 +59,10 @@ fn members_catch_up_after_forced_promotions() {
         (
             3_647_860_286,
             "a promotion was forced to undo another while members caught up",
+        ),
+        (
+            1_531_602_870,
+            "a forced leader had no quorum while members caught up",
         ),
     ] {
         let plan = protocol.draw(seed, &Options::default());

@@ -95,6 +95,11 @@ impl Operator {
         }
     }
 
+    /// Returns `true` if it has forced a promotion at the level `quorum`.
+    pub(super) fn has_forced_at_quorum(&self) -> bool {
+        self.guarantee == Guarantee::LostByForce && !self.forced.is_empty()
+    }
+
     /// Returns the members that cannot lead because they have diverged, or because one of those has more entries.
     fn barred(&self) -> u16 {
         let behind = self.behind.iter();

@@ -6,6 +6,7 @@ use quorate_core::{Position, RoleKind};
 use quorate_engine::CopyStatus;
 
 use crate::checker::{Verdict, Violation};
+use crate::world::operator::Operator;
 use crate::world::{At, World};
 use crate::{ExtraFault, ExtraFaultKind, Moment};
 
@@ -93,11 +94,27 @@ impl World<'_> {
         })
     }
 
+    /// Returns `true` if a forced leader has not committed what others had before, because too many
+    /// of them have diverged. No client writes then, until the operator lowers the level after the
+    /// faults (docs/internals/primary-backup.md).
+    fn awaits_lower_level(&self, committed: Position) -> bool {
+        let running = self.all_of(0).filter_map(|at| self[at].running.as_ref());
+        let mut statuses = running.map(|running| running.state.status);
+        let operator = self.histories[0].operator.as_ref();
+        operator.is_some_and(Operator::has_forced_at_quorum)
+            && statuses.any(|it| it.role == RoleKind::Leader && it.committed < committed)
+    }
+
     /// Checks that a goal was met while the clients wrote.
-    pub(in crate::world) fn check_caught_up(&self) -> Verdict {
+    pub(in crate::world) fn check_caught_up(&mut self) -> Verdict {
         let Some(Goal::Open(goal, _)) = self.large_state.map(|large| large.goal) else {
             return Ok(());
         };
+        if self.awaits_lower_level(goal) {
+            self.trace
+                .mark("a forced leader had no quorum while members caught up");
+            return Ok(());
+        }
         let running = self.all_of(0).filter_map(|at| self[at].running.as_ref());
         let states: Vec<_> = running
             .map(|running| (running.state.applied, running.state.slows_writes))
