@@ -47,9 +47,10 @@ const HOSTS: [Kind; 3] = [
     log("switches", 200, 700),
 ];
 /// Runs of the real `Cluster` and its clients.
-const RUNTIME: [Kind; 2] = [
+const RUNTIME: [Kind; 3] = [
     log("runtime", 100, 400),
     kind("archive", "runtime --archive", 80, 200),
+    kind("promises", "runtime --promises", 120, 120),
 ];
 const SHARDS: Kind = log("shards", 150, 200);
 

@@ -218,7 +218,7 @@ pub(crate) async fn until_archived(cluster: &Cluster, name: &str) -> Position {
     }
 }
 
-fn offline() -> Offline {
+pub(crate) fn offline() -> Offline {
     Offline::new(root().join("offline"), machines)
 }
 
@@ -235,7 +235,7 @@ fn length_at(moment: Moment, state: &List) -> usize {
     }
 }
 
-fn check_moment(restored: &List, moment: Moment, state: &List) {
+pub(crate) fn check_moment(restored: &List, moment: Moment, state: &List) {
     assert!(
         restored.items == state.items[..length_at(moment, state)],
         "a restore gives the state that the log had: not at {moment}, where it ends with {:?}",

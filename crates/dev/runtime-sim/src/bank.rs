@@ -60,6 +60,8 @@ pub(crate) struct Bank {
     seen: Cell<i64>,
     /// Length of the longest list of migrations that has succeeded.
     migrated: Cell<usize>,
+    /// `true` if it may have the first rules, which know no requirements, and only count migrations.
+    pub(crate) has_first_rules: Cell<bool>,
 }
 
 fn migrations(count: usize) -> Vec<String> {
@@ -86,15 +88,16 @@ fn check_failure(error: &Error) {
 }
 
 impl Bank {
-    pub(crate) fn new(dice: &Rc<Dice>) -> Rc<Self> {
+    pub(crate) fn new(dice: &Rc<Dice>, spec: LogSpec) -> Rc<Self> {
         Rc::new(Self {
             dice: Rc::clone(dice),
-            spec: LogSpec::new(dice.policy()),
+            spec,
             sent: Cell::default(),
             acknowledged: RefCell::default(),
             refused: RefCell::default(),
             seen: Cell::default(),
             migrated: Cell::default(),
+            has_first_rules: Cell::default(),
         })
     }
 
@@ -143,7 +146,12 @@ impl Bank {
         let note = "x".repeat(1 << self.dice.below(14));
         // One of the statements may require too much. The debit comes last, so that a lack of money
         // has to undo the others.
-        let wrong = self.dice.below(20) as usize;
+        let is_plain = self.has_first_rules.get();
+        let wrong = if is_plain {
+            3
+        } else {
+            self.dice.below(20) as usize
+        };
         let statements = |ticket: Option<i64>| {
             let record = "INSERT INTO transfers (id, source, ticket, note) VALUES (?, ?, ?, ?)";
             let change = "UPDATE accounts SET balance = balance + ? WHERE id = ?";
@@ -152,12 +160,15 @@ impl Bank {
                 Statement::new(change, params![amount, target]),
                 Statement::new(change, params![-amount, source]),
             ];
+            if is_plain {
+                return all.into();
+            }
             let numbered = all.into_iter().enumerate();
             let required =
                 numbered.map(|(index, one)| one.require_changes(1 + u64::from(index == wrong)));
             required.collect::<Vec<_>>()
         };
-        let outcome = if self.dice.one_in(2) {
+        let outcome = if is_plain || self.dice.one_in(2) {
             database.transaction(statements(None)).await
         } else {
             let with_next_ticket = async |reads: quorate_sqlite::Reads| {
@@ -197,7 +208,16 @@ impl Bank {
         }
         list.push(FAILING.to_owned());
         match migrate(database, &list).await {
-            Ok(()) => panic!("a migration that fails says so"),
+            Ok(()) => {
+                let applied = database.query("SELECT count(*) FROM migrations", params![]);
+                let applied: Vec<usize> = applied.await?;
+                // Another caller may have applied as many.
+                assert!(
+                    self.has_first_rules.get() && applied[0] >= list.len(),
+                    "a migration that fails says so: number {} passes, and {applied:?} are applied",
+                    list.len()
+                );
+            }
             Err(Error::Sql(_)) => reach("a migration fails"),
             Err(error) => return Err(error),
         }
@@ -222,6 +242,10 @@ impl Bank {
         let clear = "UPDATE transfers SET note = NULL";
         database.execute(clear, params![]).await?;
         database.vacuum().await
+    }
+
+    pub(crate) fn has_transfers(&self) -> bool {
+        self.floor() > 0
     }
 
     /// Returns the number of transfers that each read has to see which begins now.

@@ -26,6 +26,8 @@ pub(crate) struct Book {
     times: RefCell<BTreeMap<u64, u64>>,
     /// A recent cursor of one of its feeds.
     pub(crate) cursor: Cell<Option<FeedCursor>>,
+    /// Length below which the answer of a watch is out of date, while a run knows one.
+    pub(crate) fresh_from: Cell<usize>,
     /// The living clients.
     progress: RefCell<Vec<Weak<Progress>>>,
     /// `true` once no further command may be sent.

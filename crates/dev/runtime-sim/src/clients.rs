@@ -234,6 +234,11 @@ impl Callers {
                             last < Some(length),
                             "a watch only goes on: it has {answer:?} after {last:?}"
                         );
+                        assert!(
+                            length >= self.book.fresh_from.get(),
+                            "a watch is fresh after a pause: that of {} has {answer:?}",
+                            self.name
+                        );
                         self.book
                             .see_since(floor, &untagged(&answer, tag), "a watch");
                         last = Some(length);

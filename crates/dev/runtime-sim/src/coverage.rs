@@ -7,6 +7,8 @@ use std::sync::Mutex;
 use quorate::simulation::internals::PHASES;
 use quorate_runtime_sim::store::UPLOADS;
 
+use crate::Runs;
+
 const WITHOUT_ARCHIVE: [&str; 11] = [
     "a call meets a full disk",
     "a call meets an overload",
@@ -27,6 +29,13 @@ const WITH_ARCHIVE: [&str; 5] = [
     "a moment of an earlier log is restored",
     "the archive has a gap",
 ];
+const OF_PROMISES: [&str; 5] = [
+    "a call meets a log without a command",
+    "a caller has missed writes in its pause",
+    "a damaged object is needed",
+    "a host asks to stop during a change",
+    "older rules of SQL meet faults",
+];
 
 /// Number of the seeds that have reached each state.
 #[derive(Default)]
@@ -41,12 +50,12 @@ impl Coverage {
     }
 
     /// Prints the counts. Returns `false` if a state was not reached.
-    pub(crate) fn report(self, has_archive: bool) -> bool {
+    pub(crate) fn report(self, runs: Runs) -> bool {
         let counts = self.0.into_inner().expect("no holder panics");
         for (state, count) in &counts {
             println!("{count:>6} {state}");
         }
-        let mut missing = required(has_archive);
+        let mut missing = required(runs);
         missing.retain(|state| !counts.contains_key(state));
         if !missing.is_empty() {
             println!("FAILED: no seed has reached these rare states: {missing:?}");
@@ -55,13 +64,18 @@ impl Coverage {
     }
 }
 
-fn required(has_archive: bool) -> Vec<String> {
+fn required(runs: Runs) -> Vec<String> {
     let fault_in = |phase| format!("a fault in the {phase}");
     let order_in = |phase| format!("an order in the {phase}");
-    if has_archive {
-        let uploads = UPLOADS.map(|(_, phase)| fault_in(phase));
-        return [&WITH_ARCHIVE.map(str::to_owned)[..], &uploads].concat();
+    match runs {
+        Runs::Usual => {
+            let states = WITHOUT_ARCHIVE.map(str::to_owned);
+            [&states[..], &PHASES.map(fault_in), &PHASES.map(order_in)].concat()
+        }
+        Runs::Archive => {
+            let uploads = UPLOADS.map(|(_, phase)| fault_in(phase));
+            [&WITH_ARCHIVE.map(str::to_owned)[..], &uploads].concat()
+        }
+        Runs::Promises => OF_PROMISES.map(str::to_owned).into(),
     }
-    let states = WITHOUT_ARCHIVE.map(str::to_owned);
-    [&states[..], &PHASES.map(fault_in), &PHASES.map(order_in)].concat()
 }

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate::{Policy, Protocol, ReplicationMode};
+use quorate::{Policy, Protocol, ReplicationMode, SessionConfig};
 use quorate_core::Rng;
 use tokio::time::{sleep, timeout};
 
@@ -82,6 +82,19 @@ impl Dice {
             strategy: modes[self.below(3) as usize],
             ..Policy::default()
         }
+    }
+
+    /// Draws the timeouts of callers. In half of the runs, short faults already let deadlines pass
+    /// or sessions expire.
+    pub(crate) fn timeouts(&self) -> SessionConfig {
+        let mut timeouts = SessionConfig::default();
+        if self.one_in(2) {
+            let (deadline, ttl) = [(3, 6), (40, 2)][self.below(2) as usize];
+            timeouts.deadline = Duration::from_secs(deadline);
+            timeouts.patience = Duration::from_millis(500);
+            timeouts.ttl = Duration::from_secs(ttl);
+        }
+        timeouts
     }
 
     /// Awaits a call. Now and then it drops the call, or does not poll it for a while.

@@ -22,7 +22,7 @@ use crate::scene::{MAIN, Shared};
 use crate::tenants::states;
 
 /// Time in which the archive's list of all logs has caught up.
-const LISTED_WITHIN: Duration = Duration::from_secs(12);
+pub(crate) const LISTED_WITHIN: Duration = Duration::from_secs(12);
 
 pub(crate) struct Disaster {
     archive: Archive,

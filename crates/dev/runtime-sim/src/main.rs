@@ -19,6 +19,7 @@
 //! | `gray/` | faults that stand, the truth of the health, and an operator who takes its steps |
 //! | `archives.rs`, `store.rs` | the checks of an archive, and its unreliable store |
 //! | `disaster.rs` | the restore of a whole cluster |
+//! | `promises/` | short runs that aim at one kind of promise |
 //! | `coverage.rs` | the rare states that some seed has to reach |
 
 mod afterwards;
@@ -35,6 +36,7 @@ mod leases;
 mod led;
 mod leftovers;
 mod operator;
+mod promises;
 mod restores;
 mod rollout;
 mod scene;
@@ -78,6 +80,9 @@ struct Arguments {
     /// Let the hosts upload to an archive whose store is slow and fails.
     #[arg(long)]
     archive: bool,
+    /// Take short runs, each of which aims at one kind of promise.
+    #[arg(long, conflicts_with = "archive")]
+    promises: bool,
     /// Run each seed again in another process, and fail if the traces differ.
     #[arg(long)]
     twice: bool,
@@ -95,14 +100,42 @@ struct Arguments {
     jobs: Option<usize>,
 }
 
+/// Kind of the runs.
+#[derive(Clone, Copy)]
+enum Runs {
+    Usual,
+    Archive,
+    Promises,
+}
+
+impl Runs {
+    const fn flag(self) -> Option<&'static str> {
+        match self {
+            Self::Usual => None,
+            Self::Archive => Some("--archive"),
+            Self::Promises => Some("--promises"),
+        }
+    }
+}
+
 impl Arguments {
+    const fn runs(&self) -> Runs {
+        if self.archive {
+            Runs::Archive
+        } else if self.promises {
+            Runs::Promises
+        } else {
+            Runs::Usual
+        }
+    }
+
     /// Returns `true` if the seed has passed.
     fn run(&self, seed: u64, coverage: &Coverage) -> bool {
         let mut scene = |world: &mut Simulation| {
-            if seed % 5 == 4 && !self.archive {
-                gray::run(world);
-            } else {
-                scene::run(world, self.archive);
+            match self.runs() {
+                Runs::Usual if seed % 5 == 4 => gray::run(world),
+                Runs::Usual | Runs::Archive => scene::run(world, self.archive),
+                Runs::Promises => promises::run(world, seed),
             }
             coverage.add(world.reached());
         };
@@ -123,8 +156,8 @@ impl Arguments {
                 println!("FAILED {}", failure.summary);
             }
         }
-        let archive = if self.archive { " --archive" } else { "" };
-        println!("  cargo xtask sim --log runtime{archive} --replay {seed} --trace");
+        let flag = self.runs().flag().map_or_default(|flag| format!(" {flag}"));
+        println!("  cargo xtask sim --log runtime{flag} --replay {seed} --trace");
         false
     }
 
@@ -133,7 +166,7 @@ impl Arguments {
     fn repeats(&self, seed: u64, hash: u64) -> bool {
         let mut again = Command::new(env::current_exe().expect("this program has a file"));
         again.args(["--hashes", "--replay", &seed.to_string()]);
-        again.args(self.archive.then_some("--archive"));
+        again.args(self.runs().flag());
         let printed = again.output().expect("this program starts").stdout;
         printed.starts_with(format!("{seed} {hash:016x}").as_bytes())
     }
@@ -184,6 +217,6 @@ fn main() -> ExitCode {
     let failures = failures.into_inner();
     let rate = seeds as f64 / began.elapsed().as_secs_f64();
     println!("runtime: {seeds} seeds, {rate:.1} seeds/s, {failures} failures");
-    let lacks_states = arguments.coverage && !coverage.report(arguments.archive);
+    let lacks_states = arguments.coverage && !coverage.report(arguments.runs());
     ExitCode::from(u8::from(failures > 0 || lacks_states))
 }

@@ -34,6 +34,7 @@ use crate::{afterwards, leftovers};
 
 pub(crate) const MAIN: &str = "main";
 pub(crate) const KIND: &str = "list";
+pub(crate) const SQLITE: &str = "sqlite";
 const SECOND: Duration = Duration::from_secs(1);
 const FAULTS: Duration = Duration::from_secs(25);
 
@@ -87,19 +88,12 @@ fn unchanging_machines(config: ClusterConfig) -> ClusterConfig {
     config
         .machine(KIND, List::default)
         .machine("fragile", Fragile::default)
-        .machine_on_disk::<Sqlite>("sqlite")
+        .machine_on_disk::<Sqlite>(SQLITE)
 }
 
 impl Shared {
     fn draw(dice: Rc<Dice>, has_archive: bool) -> Self {
-        let mut timeouts = SessionConfig::default();
-        // In half of the runs, short faults already let deadlines pass or sessions expire.
-        if dice.one_in(2) {
-            let (deadline, ttl) = [(3, 6), (40, 2)][dice.below(2) as usize];
-            timeouts.deadline = SECOND * deadline;
-            timeouts.patience = SECOND / 2;
-            timeouts.ttl = SECOND * ttl;
-        }
+        let timeouts = dice.timeouts();
         let hosts = [3, 3, 3, 4, 4, 4, 5, 7][dice.below(8) as usize];
         Self {
             hosts,
@@ -109,7 +103,8 @@ impl Shared {
             book: Book::new(Rc::default()),
             tenants: Tenants::default(),
             is_open: Cell::default(),
-            bank: (dice.has(Subject::Sqlite) && dice.one_in(2)).then(|| Bank::new(&dice)),
+            bank: (dice.has(Subject::Sqlite) && dice.one_in(2))
+                .then(|| Bank::new(&dice, LogSpec::new(dice.policy()))),
             rollout: (dice.has(Subject::Versions) && dice.one_in(2))
                 .then(|| Rollout::new(&dice, hosts)),
             archives: has_archive.then(|| Archives::draw(&dice).into()),
@@ -389,7 +384,7 @@ fn check_end(world: &mut Simulation, shared: &Rc<Shared>) {
 }
 
 /// Waits until each living client has seen this length.
-fn catch_up(world: &mut Simulation, book: &Book, length: usize) {
+pub(crate) fn catch_up(world: &mut Simulation, book: &Book, length: usize) {
     let deadline = world.elapsed() + IDLE_MAX * 3;
     loop {
         let behind = book.behind(length);

@@ -2,6 +2,7 @@
 //!
 //! The command is a new one, or an acknowledged one at which the hosts fail after a restart. Its bug
 //! may also vanish while the log is being replaced, so that the former log could serve again.
+//! Meanwhile the log has read copies and changes its policy, orders come late, and hosts lag.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -9,11 +10,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate::simulation::Simulation;
-use quorate::{Cluster, ClusterError, LogSpec, decode_command};
+use quorate::{Cluster, ClusterError, LogSpec, ReadCopies, decode_command};
 use quorate_runtime_sim::fragile::{Bug, Fragile, hits, set_bugs};
 use tokio::time::sleep;
 
-use crate::dice::Dice;
+use crate::dice::{Dice, Subject};
 
 const LOG: &str = "fragile";
 const SECOND: Duration = Duration::from_secs(1);
@@ -28,6 +29,8 @@ pub(crate) struct Stopping {
     /// Number of the command at which the program fails.
     bad: Cell<u64>,
     confirmations: Cell<u32>,
+    /// Each operator holds a clone until its skip has ended.
+    busy: Rc<()>,
     /// The state that was read last, with the commands that were acknowledged before that.
     seen: RefCell<(Vec<u64>, BTreeSet<u64>)>,
 }
@@ -42,6 +45,7 @@ impl Stopping {
             acknowledged: RefCell::default(),
             bad: Cell::default(),
             confirmations: Cell::default(),
+            busy: Rc::default(),
             seen: RefCell::default(),
         })
     }
@@ -63,7 +67,13 @@ impl Stopping {
                 self.skip(&cluster).await;
             }
         };
-        tokio::join!(write, operate);
+        let seal = async {
+            while self.dice.has(Subject::Policies) {
+                sleep(self.dice.millis(12_000)).await;
+                let _ = cluster.set_policy(LOG, self.dice.policy()).await;
+            }
+        };
+        tokio::join!(write, operate, seal);
     }
 
     async fn write(&self, cluster: &Cluster) -> Option<()> {
@@ -99,6 +109,7 @@ impl Stopping {
     async fn skip(&self, cluster: &Cluster) -> Option<()> {
         let note = |error: &ClusterError| tracing::info!(%error, "a skip has failed");
         let skip = cluster.skip_command(LOG).await.inspect_err(note).ok()?;
+        let _busy = Rc::clone(&self.busy);
         for shown in skip.commands() {
             let number = decode_command::<(u64, String)>(&shown.command).map(|(number, _)| number);
             assert!(
@@ -106,14 +117,20 @@ impl Stopping {
                 "a skip shows only the bad command: {skip}"
             );
         }
-        sleep(self.dice.millis(500)).await;
+        // A late order may find that another has replaced the log, which has taken writes since.
+        let most = if self.dice.one_in(4) { 15_000 } else { 500 };
+        sleep(self.dice.millis(most)).await;
         self.confirmations.set(self.confirmations.get() + 1);
         let confirmed = self.dice.mistreat(skip.confirm()).await?;
         confirmed.inspect_err(note).ok()
     }
 
     pub(crate) fn run(&self, world: &mut Simulation, hosts: u64) {
-        self.spec.replace(Some(LogSpec::new(self.dice.policy())));
+        let mut spec = LogSpec::new(self.dice.policy());
+        if hosts > 3 && self.dice.one_in(2) {
+            spec = spec.read_copies(ReadCopies::default().anywhere(1));
+        }
+        self.spec.replace(Some(spec));
         let count = 1 + world.random(40) as usize;
         world.wait_until("the further log takes writes", || {
             self.acknowledged.borrow().len() >= count
@@ -153,6 +170,13 @@ impl Stopping {
         world.wait_until("the log goes on without its bad command", || {
             self.seen.borrow().0.iter().any(|number| *number > sent)
         });
+        world.wait_until("all orders have ended", || {
+            Rc::strong_count(&self.busy) == 1
+        });
+        let sent = self.sent.get();
+        world.wait_until("the log goes on behind late orders", || {
+            self.seen.borrow().0.iter().any(|number| *number > sent)
+        });
     }
 
     /// Draws faults for the time of a replacement. A stop would wait for a command that hangs.
@@ -164,14 +188,25 @@ impl Stopping {
             world.wait(self.dice.millis(600));
             for _ in 0..=world.random(2) {
                 let host = 1 + world.random(hosts);
-                match world.random(4) {
+                match world.random(6) {
                     0 => world.isolate(host),
                     1 => world.lose_power(host),
+                    // It answers, and its catalog lags.
+                    2 => world.hang_disk(host),
+                    3 => start_slowly(world, host),
                     _ => world.crash(host),
                 }
             }
-            world.wait(self.dice.millis(2000));
+            let most = if self.dice.one_in(4) { 8000 } else { 2000 };
+            world.wait(self.dice.millis(most));
             world.heal();
         }
     }
+}
+
+fn start_slowly(world: &mut Simulation, host: u64) {
+    world.crash(host);
+    world.restart(host);
+    world.wait(Duration::from_millis(1));
+    world.slow_disk(host, SECOND / 4);
 }

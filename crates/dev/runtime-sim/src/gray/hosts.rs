@@ -37,6 +37,8 @@ pub(super) enum Salvage {
 
 /// State that all processes share.
 pub(super) struct Shared {
+    /// The first so many of the [`POLICIES`].
+    pub(super) logs: &'static [&'static str],
     replace_after: Option<Duration>,
     /// `true` if the hosts write all the time. Otherwise their logs rest between the probes.
     is_busy: bool,
@@ -68,8 +70,13 @@ pub(super) fn backup_file() -> PathBuf {
 }
 
 impl Shared {
-    pub(super) fn new(replace_after: Option<Duration>, is_busy: bool) -> Rc<Self> {
+    pub(super) fn new(
+        logs: &'static [&'static str],
+        replace_after: Option<Duration>,
+        is_busy: bool,
+    ) -> Rc<Self> {
         Rc::new(Self {
+            logs,
             replace_after,
             is_busy,
             last_id: Cell::default(),
@@ -102,8 +109,8 @@ impl Shared {
         }
         loop {
             sleep(Duration::from_millis(host.random(600))).await;
-            self.write(&cluster, POLICIES[host.random(6) as usize])
-                .await;
+            let name = self.logs[host.random(self.logs.len() as u64) as usize];
+            self.write(&cluster, name).await;
         }
     }
 
@@ -134,7 +141,7 @@ impl Shared {
     }
 
     pub(super) async fn create(&self, cluster: &Cluster) -> Outcome {
-        for policy in POLICIES {
+        for &policy in self.logs {
             cluster.create::<List>(policy, spec(policy)).await?;
             assert!(self.write(cluster, policy).await, "a new log serves");
         }

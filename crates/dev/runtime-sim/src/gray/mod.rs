@@ -5,7 +5,9 @@
 //! | `hosts.rs` | the program of the hosts, and the writes that were acknowledged |
 //! | `truth.rs` | the comparison of `serves` and `ok_to_stop` with writes |
 //! | `operator.rs` | an operator who only takes the next steps of the health |
+//! | `changes.rs` | changes of members, and the advice during them |
 
+mod changes;
 mod hosts;
 mod operator;
 mod truth;
@@ -16,6 +18,7 @@ use std::time::Duration;
 
 use quorate::simulation::Simulation;
 
+pub use self::changes::run_change;
 use self::hosts::{POLICIES, Shared};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -98,7 +101,17 @@ pub fn run(world: &mut Simulation) {
 impl<'a> Scene<'a> {
     /// Starts a cluster, and waits until all copies have some writes.
     pub fn start(world: &'a mut Simulation, hosts: u64, replace_after: Option<Duration>) -> Self {
-        let shared = Shared::new(replace_after, world.random(2) == 0);
+        Self::with_logs(world, hosts, replace_after, &POLICIES)
+    }
+
+    /// Does the same with only some of the logs.
+    fn with_logs(
+        world: &'a mut Simulation,
+        hosts: u64,
+        replace_after: Option<Duration>,
+        logs: &'static [&'static str],
+    ) -> Self {
+        let shared = Shared::new(logs, replace_after, world.random(2) == 0);
         shared.start(world, hosts);
         let of_creator = Rc::clone(&shared);
         world.on(1, async move |cluster| of_creator.create(&cluster).await);

@@ -61,7 +61,7 @@ impl Scene<'_> {
         let shared = Rc::clone(&self.shared);
         self.world
             .on(host.expect("a host runs"), async move |cluster| {
-                for (number, name) in POLICIES.into_iter().enumerate() {
+                for (number, &name) in shared.logs.iter().enumerate() {
                     let serves = shared.write(&cluster, name).await;
                     assert!(serves, "a log that meets its goals serves: {name}");
                     let may_lose = was_rescued || number > 3;

@@ -13,16 +13,16 @@ use super::{Fault, NOTICED_WITHIN, POLICIES, Scene};
 const ROUNDS: usize = 3;
 
 /// A host, and a log that is called through it.
-type Way = (u64, &'static str);
+pub(super) type Way = (u64, &'static str);
 
 impl Scene<'_> {
     /// Writes to each log through each running host. Returns which writes have succeeded.
-    fn probe(&mut self) -> BTreeMap<Way, bool> {
+    pub(super) fn probe(&mut self) -> BTreeMap<Way, bool> {
         let outcomes = Rc::new(RefCell::new(BTreeMap::new()));
         for host in self.running() {
             let (shared, outcomes) = (Rc::clone(&self.shared), Rc::clone(&outcomes));
             self.world.on(host, async move |cluster| {
-                for name in POLICIES {
+                for &name in shared.logs {
                     let (shared, outcomes) = (Rc::clone(&shared), Rc::clone(&outcomes));
                     let cluster = cluster.clone();
                     spawn_local(async move {
@@ -92,6 +92,11 @@ impl Scene<'_> {
             return;
         }
         let before = self.probe();
+        self.stop_if_approved(host, &before);
+    }
+
+    /// Does the same with the outcomes of an earlier probe.
+    pub(super) fn stop_if_approved(&mut self, host: u64, before: &BTreeMap<Way, bool>) {
         let answer = self
             .world
             .on(host, async |cluster| Ok(cluster.ok_to_stop().await));
