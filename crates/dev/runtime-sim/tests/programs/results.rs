@@ -679,6 +679,11 @@ fn hashes_that_begin_at_different_snapshots_are_aligned() {
         create::<false>(world, "raft");
         for host in 1..=3 {
             pay_as::<false>(world, 3, host);
+            // No leader has seen a write then, so the log counts as quiet.
+            for updated in 1..host {
+                world.restart(updated);
+                world.settle();
+            }
             // Each stop takes a snapshot without a hash, as older releases do.
             world.update(host, program::<true>);
         }
@@ -688,7 +693,8 @@ fn hashes_that_begin_at_different_snapshots_are_aligned() {
             world.wait(SECOND);
             last = pay(world, 1, amount);
         }
-        assert!(last <= first.plus(25 + 1), "one entry aligns the hashes");
+        let why = "one entry aligns the hashes, and waits for a write";
+        assert_eq!(last, first.plus(25 + 1), "{why}");
         assert_other_reply_is_repaired(world);
     });
 }

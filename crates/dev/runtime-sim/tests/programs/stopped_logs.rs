@@ -758,7 +758,7 @@ fn a_skipped_command_is_refused_in_its_log_until_a_retry_or_another_program() {
 fn one_command_in_many_logs_ends_each_host_only_a_few_times() {
     const TENANTS: [&str; 7] = ["a", "c", "d", "e", "f", "g", "h"];
     simulate([0], |world| {
-        begin(world, "raft");
+        begin_on(world, 4, "raft");
         for name in TENANTS {
             world.on(1, async move |cluster| {
                 Ok(cluster.create::<Fragile>(name, LogSpec::default()).await?)
@@ -767,9 +767,10 @@ fn one_command_in_many_logs_ends_each_host_only_a_few_times() {
         }
         world.wait(SECOND * 40);
         set_bugs(&[(BAD, Bug::Aborts)]);
-        restart_all(world);
+        (1..=4).for_each(|host| world.crash(host));
+        world.heal();
         until_calm(world);
-        assert!(hits() <= 3 * 4, "the hosts have ended {} times", hits());
+        assert!(hits() <= 4 * 4, "the hosts have ended {} times", hits());
         assert!(is_refused(world, 1, "b"));
         add(world, "b", 3);
 
@@ -793,6 +794,10 @@ fn one_command_in_many_logs_ends_each_host_only_a_few_times() {
         });
         world.wait(SECOND * 15);
         assert_eq!(numbers(world, retried).last(), Some(&BAD));
+        // One host has no copy of that log, and has held the command back in others.
+        let told = health(world);
+        let mut copies = told.logs.iter().flat_map(|log| &log.copies);
+        assert!(copies.all(|copy| !copy.why.contains("held back")), "{told}");
     });
 }
 
