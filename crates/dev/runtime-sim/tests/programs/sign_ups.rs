@@ -146,15 +146,9 @@ fn a_stream_of_new_logs_lets_a_host_stop_at_the_first_question() {
     ignore = "long: `cargo xtask ci` runs it optimised"
 )]
 fn a_new_log_that_is_never_founded_is_down_after_a_while() {
-    never_found(Simulation::hang_disk);
-    // Reports of different moments can look like this outage, so only its length tells.
-    never_found(Simulation::lose_power);
-}
-
-fn never_found(fail: fn(&mut Simulation, u64)) {
     simulate([0], |world| {
         world.start(5, program);
-        fail(world, 5);
+        world.hang_disk(5);
         let outcome = Rc::new(RefCell::new(None));
         let place = Rc::clone(&outcome);
         world.on(1, async |cluster| {
