@@ -1,7 +1,7 @@
 //! The seeds that the simulators run.
 //!
 //! The fixed seeds reach every rare state. The fresh ones are drawn from the commit, and take
-//! about 15 minutes on two cores, most of that for clusters and the runtime.
+//! over half an hour on two cores, most of that for clusters and the runtime.
 
 use super::step::{Program, Seeds, Step, Tier};
 use super::steps::CHECKED_BUILD;
