@@ -310,7 +310,9 @@ impl Case<'_> {
         };
         let is_fit = |host: &NodeId| {
             let may_stay = is_heard(host) || may_stay_silent(host);
-            (log.hosts.contains(host) && may_stay) || self.view.can_take(*host, log)
+            // The crashes of its former copy would count against the new one, and have it replaced.
+            let may_come = !self.view.heard.is_in_crash_loop(*host, self.copy);
+            (log.hosts.contains(host) && may_stay) || (may_come && self.view.can_take(*host, log))
         };
         match wanted.iter().find(|host| !is_fit(host)) {
             _ if wanted.is_empty() => Need::Nothing,

@@ -634,6 +634,22 @@ fn deleted_copies_do_not_make_their_host_count_as_down() {
 }
 
 #[test]
+fn a_log_returns_to_a_named_host_only_once_the_crashes_of_its_copy_are_forgotten() {
+    let mut bench = Bench::new(&[1, 2, 3]);
+    bench.progress(4, COPY).pace = Pace::CatchingUp;
+    for run in 1..=4 {
+        bench.report(4).run = run;
+        bench.run(2);
+    }
+    // The other copies of the host become stable meanwhile.
+    bench.run(15);
+    bench.report(4).copies.remove(&COPY);
+    bench.order(Order::Move(COPY.log, ids(&[1, 2, 4])));
+    assert!(bench.run(8).is_empty());
+    assert_eq!(bench.run(5).first(), Some(&vec![1, 2, 4]));
+}
+
+#[test]
 fn a_log_whose_only_host_dies_while_it_grows_moves_on_without_that_host() {
     let mut bench = Bench::new(&[5]);
     let first = bench.run(5).remove(0);
