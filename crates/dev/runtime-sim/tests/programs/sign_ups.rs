@@ -146,9 +146,15 @@ fn a_stream_of_new_logs_lets_a_host_stop_at_the_first_question() {
     ignore = "long: `cargo xtask ci` runs it optimised"
 )]
 fn a_new_log_that_is_never_founded_is_down_after_a_while() {
+    never_found(Simulation::hang_disk);
+    // This host has no fault that its reports show, so only the time tells.
+    never_found(|world, host| world.slow_disk(host, SECOND * 4));
+}
+
+fn never_found(fail: fn(&mut Simulation, u64)) {
     simulate([0], |world| {
         world.start(5, program);
-        world.hang_disk(5);
+        fail(world, 5);
         let outcome = Rc::new(RefCell::new(None));
         let place = Rc::clone(&outcome);
         world.on(1, async |cluster| {
