@@ -31,7 +31,9 @@ fn split(source: &str) -> Vec<String> {
     while let Some(line) = lines.next() {
         pieces.last_mut().expect("there is one").push_str(line);
         let mut words = line.split_whitespace();
-        let first = words.find(|it| !it.starts_with("pub") && *it != "async");
+        // `pub(in crate::a)` is two words.
+        let is_visibility = |it: &str| it.starts_with("pub") || it.starts_with("crate::");
+        let first = words.find(|it| !is_visibility(it) && *it != "async");
         if first == Some("fn") {
             let indent = &line[..line.len() - line.trim_start().len()];
             signature = Some((String::new(), format!("{indent}}}")));
@@ -93,6 +95,8 @@ mod tests {
         assert!(is_switchable(SOURCE, &changed("2", "3")));
         assert!(!is_switchable(SOURCE, &changed("1", "3")));
         assert!(!is_switchable(SOURCE, &changed("b(", "c(")));
+        let restricted = changed("pub", "pub(in crate::a) async");
+        assert!(is_switchable(&restricted, &restricted.replace('2', "3")));
         let versions = [(7, changed("2", "3")), (8, changed("2", "4"))];
         let branches = "if c::is_mutant(7) {\n        3\n} else if c::is_mutant(8) {\n        4\n} else {\n        2\n}\n";
         assert_eq!(

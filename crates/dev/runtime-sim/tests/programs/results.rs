@@ -687,6 +687,7 @@ fn hashes_that_begin_at_different_snapshots_are_aligned() {
             // Each stop takes a snapshot without a hash, as older releases do.
             world.update(host, program::<true>);
         }
+        world.wait(SECOND * 15);
         let first = pay(world, 1, 20);
         let mut last = first;
         for amount in 21..=45 {
