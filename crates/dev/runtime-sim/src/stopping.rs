@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use quorate::simulation::Simulation;
 use quorate::{Cluster, ClusterError, LogSpec, ReadCopies, decode_command};
+use quorate_placement::LogId;
 use quorate_runtime_sim::fragile::{Bug, Fragile, hits, set_bugs};
 use tokio::time::sleep;
 
@@ -29,6 +30,8 @@ pub(crate) struct Stopping {
     /// Number of the command at which the program fails.
     bad: Cell<u64>,
     confirmations: Cell<u32>,
+    /// The logs that a skip has replaced.
+    replaced: RefCell<BTreeSet<LogId>>,
     /// Each operator holds a clone until its skip has ended.
     busy: Rc<()>,
     /// The state that was read last, with the commands that were acknowledged before that.
@@ -45,6 +48,7 @@ impl Stopping {
             acknowledged: RefCell::default(),
             bad: Cell::default(),
             confirmations: Cell::default(),
+            replaced: RefCell::default(),
             busy: Rc::default(),
             seen: RefCell::default(),
         })
@@ -108,7 +112,10 @@ impl Stopping {
 
     async fn skip(&self, cluster: &Cluster) -> Option<()> {
         let note = |error: &ClusterError| tracing::info!(%error, "a skip has failed");
+        let id_of_log = || cluster.catalog().find(LOG).map(|(id, _)| id);
+        let before = id_of_log();
         let skip = cluster.skip_command(LOG).await.inspect_err(note).ok()?;
+        let log = id_of_log().filter(|log| Some(*log) == before);
         let _busy = Rc::clone(&self.busy);
         for shown in skip.commands() {
             let number = decode_command::<(u64, String)>(&shown.command).map(|(number, _)| number);
@@ -122,12 +129,18 @@ impl Stopping {
         sleep(self.dice.millis(most)).await;
         self.confirmations.set(self.confirmations.get() + 1);
         let confirmed = self.dice.mistreat(skip.confirm()).await?;
-        confirmed.inspect_err(note).ok()
+        confirmed.inspect_err(note).ok()?;
+        assert!(
+            self.replaced.borrow_mut().insert(log?),
+            "a late skip spares the next log: {log:?} was replaced before"
+        );
+        Some(())
     }
 
     pub(crate) fn run(&self, world: &mut Simulation, hosts: u64) {
         let mut spec = LogSpec::new(self.dice.policy());
-        if hosts > 3 && self.dice.one_in(2) {
+        let has_reader = hosts > 3 && self.dice.one_in(2);
+        if has_reader {
             spec = spec.read_copies(ReadCopies::default().anywhere(1));
         }
         self.spec.replace(Some(spec));
@@ -176,6 +189,15 @@ impl Stopping {
         let sent = self.sent.get();
         world.wait_until("the log goes on behind late orders", || {
             self.seen.borrow().0.iter().any(|number| *number > sent)
+        });
+        world.on(1, async move |cluster| {
+            let catalog = cluster.catalog();
+            let log = catalog.find(LOG);
+            assert!(
+                log.is_none_or(|(_, log)| log.read_copies.is_some() == has_reader),
+                "a skip keeps the goals of its log: it has {log:?}"
+            );
+            Ok(())
         });
     }
 

@@ -679,14 +679,14 @@ fn hashes_that_begin_at_different_snapshots_are_aligned() {
         create::<false>(world, "raft");
         for host in 1..=3 {
             pay_as::<false>(world, 3, host);
-            // No leader has seen a write then, so the log counts as quiet.
-            for updated in 1..host {
-                world.restart(updated);
-                world.settle();
-            }
             // Each stop takes a snapshot without a hash, as older releases do.
             world.update(host, program::<true>);
         }
+        // This write shows that the hashes are apart, but only to a leader that has seen no write.
+        pay(world, 1, 19);
+        (1..=3).for_each(|host| world.stop(host));
+        world.heal();
+        world.settle();
         world.wait(SECOND * 15);
         let first = pay(world, 1, 20);
         let mut last = first;
