@@ -206,18 +206,13 @@ impl Bank {
             self.migrated.update(|known| known.max(count));
             return Ok(());
         }
+        if self.has_first_rules.get() {
+            // In the place of one that was only counted, the wrong text would pass as applied.
+            list = migrations(MIGRATIONS_MAX);
+        }
         list.push(FAILING.to_owned());
         match migrate(database, &list).await {
-            Ok(()) => {
-                let applied = database.query("SELECT count(*) FROM migrations", params![]);
-                let applied: Vec<usize> = applied.await?;
-                // Another caller may have applied as many.
-                assert!(
-                    self.has_first_rules.get() && applied[0] >= list.len(),
-                    "a migration that fails says so: number {} passes, and {applied:?} are applied",
-                    list.len()
-                );
-            }
+            Ok(()) => panic!("a migration that fails says so"),
             Err(Error::Sql(_)) => reach("a migration fails"),
             Err(error) => return Err(error),
         }
