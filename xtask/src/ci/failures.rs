@@ -65,7 +65,6 @@ const LIVENESS_AND_HEALTH: &[&str] = &[
     "a failover is as quick as ever",
     "the next steps meet all goals",
     "a drained host loses all copies",
-    "a settled log has its goals",
 ];
 
 /// Returns the largest number of failures of liveness or health that does not block.
